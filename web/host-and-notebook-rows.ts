@@ -28,14 +28,7 @@ export interface HostRow {
  * A host's displayed state. `reserved`: its free GPUs are kept for a cell that has waited too long.
  */
 export type HostRowState =
-  | 'up'
-  | 'reserved'
-  | 'suspect'
-  | 'failing'
-  | 'draining'
-  | 'lost'
-  | 'unused'
-  | 'coming';
+  'up' | 'reserved' | 'suspect' | 'failing' | 'draining' | 'lost' | 'unused' | 'coming';
 
 /** A notebook as the page shows it, merged from the scheduler's state and the gateway's status. */
 export interface NotebookRow {

@@ -15,7 +15,7 @@ export const statusError = signal('');
  * which has no status.
  */
 export async function pollStatus(): Promise<void> {
-  for (let since = new Date(); ; ) {
+  for (let since = new Date(); ;) {
     if (!document.hidden || systemStatus.value === undefined) {
       const answer = await ask();
       if (answer === undefined) return;

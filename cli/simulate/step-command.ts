@@ -158,7 +158,7 @@ function send(message: object): void {
     key === 'expectedMs' || key === 'expectedPeakMb' ? undefined : value,
   );
   const bytes = Buffer.from(`${text}\n`);
-  for (let at = 0; at < bytes.length; ) at += blocking(() => writeSync(1, bytes, at));
+  for (let at = 0; at < bytes.length;) at += blocking(() => writeSync(1, bytes, at));
 }
 
 /** Yields the lines of stdin. Reads synchronously, because the scheduler cannot await a policy. */

@@ -66,11 +66,7 @@ export interface StructureOption<T> extends Described {
 
 /** The definition of one configuration option: its type, default, valid values and description. */
 export type OptionDefinition =
-  | NumberOption
-  | BooleanOption
-  | ChoiceOption<string>
-  | NameOption
-  | StructureOption<unknown>;
+  NumberOption | BooleanOption | ChoiceOption<string> | NameOption | StructureOption<unknown>;
 
 /**
  * The short form in which an option is declared; `defineOptionGroup` completes it. By default, a

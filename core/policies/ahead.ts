@@ -113,11 +113,11 @@ function cohortsOf(view: ClusterView): Cohort[] {
   const cohorts: Cohort[] = [];
   for (const group of idleGroupsOf(view)) {
     const { idleSinceMs, isNew } = group;
-    for (let from = 0; from < idleSinceMs.length; ) {
+    for (let from = 0; from < idleSinceMs.length;) {
       const bucket = classOf(nowMs - idleSinceMs[from]!, isNew);
       const latestMs = nowMs - CLASS_MS * ((1 << (bucket % CLASSES)) - 1);
       let to = from + 1;
-      for (let high = idleSinceMs.length; to < high; ) {
+      for (let high = idleSinceMs.length; to < high;) {
         const middle = (to + high) >>> 1;
         if (idleSinceMs[middle]! <= latestMs) to = middle + 1;
         else high = middle;

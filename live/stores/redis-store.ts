@@ -329,7 +329,7 @@ async function* inChunks(content: ObjectContent): AsyncGenerator<Buffer> {
   let filled = 0;
   let left = content.bytes;
   for await (const piece of content.open())
-    for (let at = 0; at < piece.byteLength; ) {
+    for (let at = 0; at < piece.byteLength;) {
       const taken = Math.min(piece.byteLength - at, chunk.length - filled);
       chunk.set(piece.subarray(at, at + taken), filled);
       filled += taken;

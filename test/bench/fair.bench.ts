@@ -41,7 +41,7 @@ export function openNotebooks(trace: Trace, count: number, seed: number): Trace 
   const builder = new TraceBuilder();
   for (let seat = 0; seat < count; seat++) {
     const random = seedrandom(`${seed} ${seat}`);
-    for (let startMs = 0; startMs < LENGTH_MS; ) {
+    for (let startMs = 0; startMs < LENGTH_MS;) {
       const s = Math.floor(random() * sessions.count);
       const shiftMs = startMs - sessions.startMs[s]!;
       const endMs = Math.min(LENGTH_MS, sessions.endMs[s]! + shiftMs);

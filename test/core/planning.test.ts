@@ -23,7 +23,7 @@ for (const draw of [randomGpuRun, randomFairShareRun, randomSharingRun, randomNe
       const engine = new SimulationEngine(trace, policy, config, { before() {}, after() {} }, {});
       const { core } = engine;
       const { state } = core;
-      for (let moments = 0; moments < MAX_MOMENTS && engine.advance(7, Infinity); ) {
+      for (let moments = 0; moments < MAX_MOMENTS && engine.advance(7, Infinity);) {
         const migrating = state.executions.slots.filter((each) => each.state === 'container-wait');
         if (state.inBatch || state.queue.size + migrating.length === 0) continue;
         moments++;

@@ -50,10 +50,7 @@ export interface TextImportOption extends Described {
 }
 /** The definition of one trace import option: its flag, type, default and help text. */
 export type ImportOption =
-  | NumberImportOption
-  | BooleanImportOption
-  | ChoiceImportOption
-  | TextImportOption;
+  NumberImportOption | BooleanImportOption | ChoiceImportOption | TextImportOption;
 
 const YEAR_MS = 31_536_000_000;
 

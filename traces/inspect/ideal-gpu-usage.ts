@@ -58,7 +58,7 @@ function merge(starts: Float64Array, ends: Float64Array, counts: readonly number
   let sum = 0;
   let before = 0;
   let s = 0;
-  for (let e = 0; e < ends.length; ) {
+  for (let e = 0; e < ends.length;) {
     const start = s < starts.length ? starts[s]! : Number.POSITIVE_INFINITY;
     const edge = Math.min(start, ends[e]!);
     const at = Math.floor(edge / CODES);

@@ -31,7 +31,7 @@ export function readColumnsFile(
     const buffer = new ArrayBuffer(size);
     const all = new Uint8Array(buffer);
     const hash = createHash('sha256');
-    for (let at = 0; at < size; ) {
+    for (let at = 0; at < size;) {
       const read = readSync(fd, all, at, Math.min(READ_BYTES, size - at), at);
       if (read === 0) corrupt(path, 'it ends early');
       const from = Math.max(at, PREFIX_BYTES);

@@ -227,7 +227,7 @@ function cellByCell(
 ): Cell[] {
   const { breaksPerHour } = HABITS[PEOPLE[request.profile].place];
   const cells: Cell[] = [];
-  for (let submitMs = fromMs; submitMs < leavesMs; ) {
+  for (let submitMs = fromMs; submitMs < leavesMs;) {
     const drawnMs = logNormal(RUN, uniform);
     cells.push(cellOf(request, submitMs, drawnMs, uniform() < SHORT_WITHOUT_GPU_SHARE));
     const pauseMs = Math.round(request.gapFactor * logNormal(PAUSE, uniform));
@@ -245,7 +245,7 @@ function withRunAll(
   uniform: UniformGenerator,
 ): Cell[] {
   const cells: Cell[] = [];
-  for (let submitMs = fromMs; submitMs < leavesMs; ) {
+  for (let submitMs = fromMs; submitMs < leavesMs;) {
     for (const drawnMs of drawBatchRunTimesMs(uniform)) {
       cells.push(cellOf(request, submitMs, drawnMs, uniform() < RUN_ALL_SHORT_WITHOUT_GPU_SHARE));
       submitMs = endOf(cells);

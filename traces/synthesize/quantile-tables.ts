@@ -87,7 +87,7 @@ export class NormalScoreToTime {
   value(score: number): number {
     const i = Math.round((score + SCORE_RANGE) * SCORE_STEPS);
     const top = this.values.length - 1;
-    return this.values[i < 0 ? 0 : i > top ? top : i]!;
+    return this.values[Math.max(0, Math.min(i, top))]!;
   }
 }
 

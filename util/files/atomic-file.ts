@@ -14,7 +14,7 @@ type Call = [
 export type FileOperationSteps = Generator<Call, void, unknown>;
 
 export function runFileOperationsSync(steps: FileOperationSteps): void {
-  for (let step = steps.next(); !step.done; ) {
+  for (let step = steps.next(); !step.done;) {
     const [name, ...words] = step.value;
     let result: unknown;
     try {
@@ -28,7 +28,7 @@ export function runFileOperationsSync(steps: FileOperationSteps): void {
 }
 
 export async function runFileOperationsAsync(steps: FileOperationSteps): Promise<void> {
-  for (let step = steps.next(); !step.done; ) {
+  for (let step = steps.next(); !step.done;) {
     const [name, ...words] = step.value;
     const call = async (): Promise<unknown> => Reflect.apply(promisify(fs[name]), fs, words);
     step = await call().then(

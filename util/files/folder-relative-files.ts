@@ -41,7 +41,7 @@ export async function withFile<T>(
 
 /** Yields at most `bytes` bytes, because a kernel may keep appending to the file. */
 export async function* readChunks(file: FileHandle, bytes: number): AsyncGenerator<Buffer> {
-  for (let at = 0; at < bytes; ) {
+  for (let at = 0; at < bytes;) {
     const piece = Buffer.allocUnsafe(Math.min(READ_BYTES, bytes - at));
     const { bytesRead } = await file.read(piece, 0, piece.length, at);
     if (bytesRead === 0) return;

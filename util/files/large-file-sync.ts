@@ -33,7 +33,7 @@ export function appenderWithPeriodicSync(file: FileHandle): (piece: Uint8Array) 
     size += piece.length;
     if (isAllZeros(piece)) return file.truncate(size);
     // A disk that is nearly full takes a part of the piece, and refuses only the next write.
-    for (let at = 0; at < piece.length; )
+    for (let at = 0; at < piece.length;)
       at += (await file.writev([piece.subarray(at)], start + at)).bytesWritten;
     unsynced += piece.length;
     if (unsynced < MAX_UNSYNCED_BYTES) return;

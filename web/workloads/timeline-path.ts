@@ -4,7 +4,7 @@
  */
 export function timelinePathOf(letters: string, letter: string): string {
   let path = '';
-  for (let at = letters.indexOf(letter); at !== -1; ) {
+  for (let at = letters.indexOf(letter); at !== -1;) {
     let end = at;
     while (letters[end] === letter) end++;
     path += `M${at} .5h${end - at}`;

@@ -204,7 +204,7 @@ async function keepRestarting(
 ): Promise<NbosChildProcess> {
   const { signal } = interruptController;
   const interrupted = waitForInterrupt();
-  for (let [child, delayMs] = [first, RESTART_MS]; ; ) {
+  for (let [child, delayMs] = [first, RESTART_MS]; ;) {
     const how = await Promise.race([child.ended, interrupted]);
     await sleep(delayMs, undefined, { signal }).catch(() => undefined);
     if (signal.aborted) return child;

@@ -61,7 +61,7 @@ export async function containerLogTail(container: Docker.Container): Promise<str
 /** Extracts the text from Docker's multiplexed log of stdout and stderr. */
 export function demuxDockerLog(log: Buffer): string {
   let text = '';
-  for (let at = 0; at + LOG_FRAME_HEADER_BYTES <= log.length; ) {
+  for (let at = 0; at + LOG_FRAME_HEADER_BYTES <= log.length;) {
     const length = log.readUInt32BE(at + 4);
     at += LOG_FRAME_HEADER_BYTES;
     text += log.toString('utf8', at, at + length);

@@ -196,7 +196,7 @@ export class GpuFeatureGate {
     await finishesWithin(this.#recalled, MAX_FIRST_TRIAL_MS);
     if (!meter.isCurrent && ids.some((id) => this.#dueOn(id)))
       await finishesWithin(refresh(), limits.gpuFreeMs);
-    for (let ended: Running | undefined; ; ) {
+    for (let ended: Running | undefined; ;) {
       const gpu = ids.find((id) => this.#mayBeginOn(id));
       if (gpu !== undefined && !this.#running) this.#begin(gpu);
       this.poll();

@@ -400,7 +400,7 @@ export class JupyterProcess {
 
   async #exited(exit: string, isOutOfMemory?: boolean): Promise<void> {
     const until = performance.now() + MAX_DRAIN_MS;
-    for (let before = -1; before !== this.#iopubCount && performance.now() < until; ) {
+    for (let before = -1; before !== this.#iopubCount && performance.now() < until;) {
       before = this.#iopubCount;
       await new Promise((resolve) => setTimeout(resolve, QUIET_MS));
     }

@@ -33,7 +33,7 @@ export function encodeOutputs(outputs: readonly SequencedIopubMessage[]): Buffer
 /** Inverse of `encodeOutputs`. Undefined if the data is truncated or damaged. */
 export function decodeOutputs(bytes: Buffer): SequencedIopubMessage[] | undefined {
   const outputs: SequencedIopubMessage[] = [];
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     if (at + HEAD_BYTES > bytes.length) return undefined;
     const count = bytes.readUInt32LE(at + 24);
     let start = at + HEAD_BYTES + 4 * count;

@@ -5,8 +5,7 @@ import { BallastFile, isDiskFull } from '../../../util/files/disk-ballast.ts';
 import { assertSupportedVersion } from '../../../util/files/format-version.ts';
 
 export type LevelDbOperation =
-  | { type: 'put'; key: string; value: Buffer }
-  | { type: 'del'; key: string };
+  { type: 'put'; key: string; value: Buffer } | { type: 'del'; key: string };
 
 const OVERFLOW_FORMAT = 1;
 const MAX_OVERFLOW_BYTES = 32 * 2 ** 20;
@@ -104,7 +103,7 @@ export class DiskFullOverflowFile {
   async #overwrite(bytes: Buffer, position: number): Promise<void> {
     const file = await open(this.#ballast.file, 'r+');
     try {
-      for (let done = 0; done < bytes.length; )
+      for (let done = 0; done < bytes.length;)
         done += (await file.write(bytes, done, bytes.length - done, position + done)).bytesWritten;
       await file.datasync();
     } finally {

@@ -206,7 +206,7 @@ function removeOld(folder: string): void {
 async function lock(path: string): Promise<() => Promise<void>> {
   const folder = `${path}.lock`;
   const { isLockHeldError, lockFolder } = await import('../../../util/files/folder-lock.ts');
-  for (const deadline = performance.now() + MAX_LOCK_MS; performance.now() < deadline; ) {
+  for (const deadline = performance.now() + MAX_LOCK_MS; performance.now() < deadline;) {
     try {
       mkdirSync(dirname(folder), { recursive: true, mode: 0o700 });
       const held = await lockFolder(folder);

@@ -52,7 +52,7 @@ export function scanJsonSpans(json: Buffer, shape: JsonScanFilter): JsonSpan {
     at++;
   };
   const skipString = (): void => {
-    for (let isEscaped = true; isEscaped; ) {
+    for (let isEscaped = true; isEscaped;) {
       at = json.indexOf(QUOTE, at + 1);
       if (at < 0) throw damaged();
       isEscaped = false;
@@ -87,7 +87,7 @@ export function scanJsonSpans(json: Buffer, shape: JsonScanFilter): JsonSpan {
     const inner: JsonSpan[] = [];
     if (within === undefined || (opening !== OPEN_OBJECT && opening !== OPEN_ARRAY)) skipValue();
     else {
-      for (at++; next() !== opening + TO_CLOSING; ) {
+      for (at++; next() !== opening + TO_CLOSING;) {
         if (inner.length > 0) expect(',');
         const name = opening === OPEN_OBJECT ? readKey() : undefined;
         inner.push(

@@ -123,7 +123,7 @@ export class LocalNotebook implements NotebookFile {
         withFile(backupFileOf(place), parse).catch(() => Promise.reject(error)),
       );
     try {
-      for (const deadline = performance.now() + MAX_SAVE_MS; performance.now() < deadline; ) {
+      for (const deadline = performance.now() + MAX_SAVE_MS; performance.now() < deadline;) {
         try {
           return await use(place, parse);
         } catch (error) {

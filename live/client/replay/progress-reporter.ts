@@ -82,7 +82,7 @@ export class ProgressReporter {
 
   async #repeat(): Promise<void> {
     const { signal } = this.#end;
-    for (let heard = performance.now(); !signal.aborted; ) {
+    for (let heard = performance.now(); !signal.aborted;) {
       await sleep(EVERY_MS, undefined, { signal }).catch(() => undefined);
       if (signal.aborted) return;
       try {

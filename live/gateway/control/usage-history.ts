@@ -43,7 +43,7 @@ export class UsageHistory {
 
   /** Records that the user held `gpus` GPUs between two times, in ms since the epoch. */
   count(user: string, gpus: number, fromMs: number, toMs: number): void {
-    for (let at = fromMs; at < toMs; ) {
+    for (let at = fromMs; at < toMs;) {
       const end = Math.min(toMs, (Math.floor(at / DAY_MS) + 1) * DAY_MS);
       const seconds = (gpus * (end - at)) / 1000;
       this.add(user, at, seconds);

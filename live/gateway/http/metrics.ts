@@ -12,13 +12,7 @@ export interface HttpMetrics {
 
 /** Why a request or connection was refused: the label `why` of nbos_http_refused_total. */
 export type HttpRefusalReason =
-  | 'token'
-  | 'host'
-  | 'body'
-  | 'handshake'
-  | 'limit'
-  | 'kernel'
-  | 'garbage';
+  'token' | 'host' | 'body' | 'handshake' | 'limit' | 'kernel' | 'garbage';
 
 /** Registers the Prometheus metrics for HTTP requests and WebSockets. */
 export function registerHttpMetrics(registry: Registry): HttpMetrics {

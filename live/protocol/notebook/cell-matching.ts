@@ -31,8 +31,8 @@ export class CellMatching {
       if (source === undefined || source !== this.#later[later]?.source) return false;
       return this.#pair(earlier, later);
     };
-    for (let at = 0; pairsEqual(at, at); ) at++;
-    for (let back = 0; pairsEqual(lastEarlier - back, lastLater - back); ) back++;
+    for (let at = 0; pairsEqual(at, at);) at++;
+    for (let back = 0; pairsEqual(lastEarlier - back, lastLater - back);) back++;
     return this.#byKey(({ source }) => source);
   }
 

@@ -66,7 +66,7 @@ async function codeOf(work: Promise<unknown>): Promise<string> {
 }
 
 async function until(what: string, holds: () => boolean | Promise<boolean>): Promise<void> {
-  for (const end = performance.now() + LONGEST_MS; !(await holds()); ) {
+  for (const end = performance.now() + LONGEST_MS; !(await holds());) {
     if (performance.now() > end)
       throw new Error(`waited too long: ${what}; ${system.said.join('')}`);
     await new Promise((resolve) => setTimeout(resolve, 2));

@@ -106,7 +106,7 @@ export class SteppedStore implements ObjectStore {
 }
 
 async function until(holds: () => boolean, what: string): Promise<void> {
-  for (const end = performance.now() + LONGEST_MS; !holds(); ) {
+  for (const end = performance.now() + LONGEST_MS; !holds();) {
     if (performance.now() > end) throw new Error(`waited too long for ${what}`);
     await new Promise(setImmediate);
   }

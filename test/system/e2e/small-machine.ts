@@ -44,7 +44,7 @@ export function smallDisk(megabytes: number): { folder: string; end: () => void 
 export function fill(file: string): void {
   const handle = openSync(file, 'a');
   try {
-    for (let bytes = MB; bytes >= 1; )
+    for (let bytes = MB; bytes >= 1;)
       try {
         writeSync(handle, Buffer.alloc(bytes));
       } catch {

@@ -558,7 +558,7 @@ export class Kernel {
     this.#promisedMb = claim?.needMb ?? 0;
     this.#orderedGpu = gpus[0]!;
     const asked = { shared: claim !== undefined, vramMb: 0, claim, isAssigned: true };
-    for (let until = performance.now() + YIELD_MS; performance.now() < until; ) {
+    for (let until = performance.now() + YIELD_MS; performance.now() < until;) {
       const taken = this.devices.take(this.#cell, gpus, asked);
       if (typeof taken !== 'string') {
         this.phase = 'starting';

@@ -191,7 +191,7 @@ export class Notebook {
   async #run(code: string): Promise<{ outcome: string; text: string }> {
     if (this.#client.closed !== undefined) await this.#connectAgain();
     this.#client.received.length = 0;
-    for (let running = this.#client.execute(code, { limitMs: LIMIT_MS }); ; ) {
+    for (let running = this.#client.execute(code, { limitMs: LIMIT_MS }); ;) {
       const reply = await running.done.catch((error: Error) => error);
       const printed = running.outputs.filter(({ header }) => header.msg_type === 'stream');
       const text = printed.map(({ content }) => String(content['text'])).join('');

@@ -11,8 +11,7 @@ const TEXTS = {
 
 /** Whether the scheduler uses a host, and if not, why. */
 export type HostSchedulingStatus =
-  | { kind: keyof typeof TEXTS }
-  | { kind: 'partly-used'; counted: number; gpus: number };
+  { kind: keyof typeof TEXTS } | { kind: 'partly-used'; counted: number; gpus: number };
 
 export function schedulingStatusText(note: HostSchedulingStatus): string {
   if (note.kind !== 'partly-used') return TEXTS[note.kind];

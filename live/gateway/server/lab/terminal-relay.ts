@@ -75,7 +75,7 @@ export class TerminalRelay {
     const job = this.#job;
     const decoder = new TextDecoder();
     let from = await job.output.positionAfter(job.output.end - REPLAY_BYTES);
-    for (let told = ''; this.#isOpen; ) {
+    for (let told = ''; this.#isOpen;) {
       const { state, reason, endedAt } = job.status();
       const { isHungUp } = job.record;
       const { outputs, next, end, isCut } = await job.output.read(from);

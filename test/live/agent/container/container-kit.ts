@@ -117,7 +117,7 @@ export async function containersLeft(): Promise<string[]> {
 
 /** Waits for a fact that comes about within `ms`. */
 export async function untilSo(what: string, fact: () => unknown, ms = 15_000): Promise<void> {
-  for (const end = performance.now() + ms; performance.now() < end; ) {
+  for (const end = performance.now() + ms; performance.now() < end;) {
     if (await fact()) return;
     await new Promise((resolve) => setTimeout(resolve, 20));
   }

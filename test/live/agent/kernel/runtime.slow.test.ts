@@ -350,7 +350,7 @@ kernelTest(
     await kernel.until(({ type }) => type === 'stream');
     kernel.runtime.pause();
     // What it had said before may still be on its way.
-    for (let before = -1; before < kernel.messages.length; ) {
+    for (let before = -1; before < kernel.messages.length;) {
       before = kernel.messages.length;
       await after(400);
     }

@@ -58,7 +58,7 @@ async function within<T>(world: World, work: Promise<T>): Promise<T> {
   const done = (): void => void (settled = true);
   work.then(done, done);
   // A store that is silent has its limits in real time.
-  for (const end = performance.now() + LONGEST_MS; !settled && performance.now() < end; )
+  for (const end = performance.now() + LONGEST_MS; !settled && performance.now() < end;)
     await world.run(1);
   assert.ok(settled, `it did not end; ${world.warnings.join('; ')}`);
   return work;

@@ -14,12 +14,7 @@ import { hasMajorityWithout, strandedReplica } from './stranded-replica.ts';
  * only the replica that clients talk to has one.
  */
 export type DesiredKernelState =
-  | 'all'
-  | 'front'
-  | 'no-process'
-  | 'archived'
-  | 'deleted'
-  | 'unchanged';
+  'all' | 'front' | 'no-process' | 'archived' | 'deleted' | 'unchanged';
 
 /** Whether a rented machine can be released only after the kernel has moved to the store. */
 function keepsMachineRented(context: LifecycleContext): boolean {
