@@ -81,7 +81,7 @@ const { outputFiles, metafile } = await build({
   splitting: true,
   format: 'esm',
   platform: 'node',
-  target: 'node20.19',
+  target: 'node26',
   sourcemap: true,
   sourcesContent: false,
   metafile: true,
@@ -113,7 +113,7 @@ const thread = await build({
   entryPoints: ['live/gateway/contents/json-worker.ts'],
   bundle: true,
   platform: 'node',
-  target: 'node20.19',
+  target: 'node26',
   write: false,
 });
 files.set('json-worker.cjs', thread.outputFiles[0].text);

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { HostType } from '../../core/config/options.ts';
@@ -103,8 +103,8 @@ class Cluster {
   }
 }
 
-test('host index searches match a scan of all hosts after random changes', () => {
-  fc.assert(
+test('host index searches match a scan of all hosts after random changes', async () => {
+  await fc.assert(
     fc.property(fc.array(ACTION, { minLength: 40, maxLength: 200 }), (actions) => {
       const cluster = new Cluster();
       for (const action of actions) cluster.do(action);

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import {
@@ -54,7 +54,7 @@ function bits(mask: number): number {
   return mask === 0 ? 0 : 1 + bits(mask & (mask - 1));
 }
 
-test('host accounting stays consistent under random leases, shares and exclusions', () => {
+test('host accounting stays consistent under random leases, shares and exclusions', async () => {
   const property = fc.property(fc.array(ACTION, { maxLength: 80 }), (actions) => {
     const host = newHost(0, 0, TYPE, 0);
     let held: Held[] = [];
@@ -84,7 +84,7 @@ test('host accounting stays consistent under random leases, shares and exclusion
       checkState(host, held);
     }
   });
-  fc.assert(property, { seed: FIRST_SEED, numRuns: 1_000 });
+  await fc.assert(property, { seed: FIRST_SEED, numRuns: 1_000 });
 });
 
 function checkState(host: ReturnType<typeof newHost>, held: readonly Held[]): void {

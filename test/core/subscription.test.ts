@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { MEASURED_MEMORY_RULES } from '../../core/allocation/measured-memory-rules.ts';
@@ -39,7 +39,7 @@ function hostOf(state: SchedulerState, subscribed: readonly number[]): Host {
 
 const FOUR = fc.array(fc.nat(2_000_000), { minLength: 4, maxLength: 4 });
 
-test('the subscription ratio of a host is its largest per resource, and must fit the limit', () => {
+test('the subscription ratio of a host is its largest per resource, and must fit the limit', async () => {
   const property = fc.property(
     FOUR,
     FOUR,
@@ -63,7 +63,7 @@ test('the subscription ratio of a host is its largest per resource, and must fit
       );
     },
   );
-  fc.assert(property, { seed: FIRST_SEED, numRuns: 500 });
+  await fc.assert(property, { seed: FIRST_SEED, numRuns: 500 });
 });
 
 const LOAD = fc.record({
@@ -73,7 +73,7 @@ const LOAD = fc.record({
   rounds: fc.integer({ min: 1, max: 12 }),
 });
 
-test('the limit is the mean of the last samples, one for each round', () => {
+test('the limit is the mean of the last samples, one for each round', async () => {
   const property = fc.property(
     fc.array(LOAD, { minLength: 1, maxLength: 20 }),
     fc.integer({ min: 1, max: 6 }),
@@ -99,7 +99,7 @@ test('the limit is the mean of the last samples, one for each round', () => {
       }
     },
   );
-  fc.assert(property, { seed: FIRST_SEED, numRuns: 300 });
+  await fc.assert(property, { seed: FIRST_SEED, numRuns: 300 });
 });
 
 test('subscriptionLimitOf is the maximum without samples, and is clamped otherwise', () => {
@@ -108,7 +108,7 @@ test('subscriptionLimitOf is the maximum without samples, and is clamped otherwi
   assert.is(subscriptionLimitOf([50], 7), 7);
 });
 
-test('GPU and host totals are the integrals over time, for any step sizes', () => {
+test('GPU and host totals are the integrals over time, for any step sizes', async () => {
   const step = fc.record({ ms: fc.nat(100_000), gpus: fc.nat(500), hosts: fc.nat(50) });
   const property = fc.property(fc.array(step, { maxLength: 50 }), (steps) => {
     const totals = newTotals();
@@ -124,7 +124,7 @@ test('GPU and host totals are the integrals over time, for any step sizes', () =
     }
     assert.equal([totals.at, totals.boundGpuMs, totals.hostMs], [at, gpuMs, hostMs]);
   });
-  fc.assert(property, { seed: FIRST_SEED, numRuns: 200 });
+  await fc.assert(property, { seed: FIRST_SEED, numRuns: 200 });
 });
 
 test.run();

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import {
@@ -111,8 +111,8 @@ function ids(executions: readonly Execution[]): number[] {
 }
 
 for (const compare of [bySubmission, byExpectedTime]) {
-  test(`${compare.name}: the wait queue serves in the same order as a sorted list`, () => {
-    fc.assert(
+  test(`${compare.name}: the wait queue serves in the same order as a sorted list`, async () => {
+    await fc.assert(
       fc.property(fc.array(ACTION, { minLength: 30, maxLength: 150 }), (actions) => {
         const pair = new Pair(compare);
         for (const action of actions) pair.do(action);

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { runsOfShard, shardOf } from '../../experiments/run/shard.ts';
@@ -70,8 +70,8 @@ test('shardOf prefers an explicit shard to environment variables', () => {
   });
 });
 
-test('runsOfShard assigns each run to one shard, and shard sizes differ by at most one', () => {
-  fc.assert(
+test('runsOfShard assigns each run to one shard, and shard sizes differ by at most one', async () => {
+  await fc.assert(
     fc.property(fc.nat(200), fc.integer({ min: 1, max: 40 }), (length, count) => {
       const list = Array.from({ length }, (_, i) => i);
       const shares = list.length

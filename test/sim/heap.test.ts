@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { EventHeap, MAX_PRIORITY } from '../../sim/event-heap.ts';
@@ -27,8 +27,8 @@ const few = fc.record({
   priority: fc.constantFrom(0, 1, MAX_PRIORITY),
 });
 
-test('EventHeap pops in sorted order for any mix of pushes and pops', () => {
-  fc.assert(
+test('EventHeap pops in sorted order for any mix of pushes and pops', async () => {
+  await fc.assert(
     fc.property(
       fc.integer({ min: 20, max: 90 }),
       fc.array(few, { maxLength: 400 }),

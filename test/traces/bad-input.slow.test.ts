@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { type ErrorCode, NbosError } from '../../core/errors.ts';
@@ -232,7 +232,7 @@ test('loadTrace throws only coded errors for randomly damaged files', async () =
   const sources = names.map((name) => readFileSync(dataFile(name)));
   const change = fc.tuple(fc.nat(), fc.nat(255), fc.constantFrom('set', 'cut', 'insert', 'remove'));
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.nat(names.length - 1),
       fc.array(change, { minLength: 1, maxLength: 4 }),
       async (n, changes) => {
@@ -262,7 +262,7 @@ test('streamJsonArray yields every element, wherever the chunks end', async () =
     maxKeys: 3,
   });
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.array(element),
       fc.jsonValue({ maxDepth: 1 }),
       fc.boolean(),

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { defaultResourcesForGpus, resourceVector } from '../../core/state/resources.ts';
@@ -81,7 +81,7 @@ test('a session requests the maximum of its own shape and its cells in each reso
   assert.equal(shapes[sessions.shape[1]!], resourceVector(10, 20, 5, 500));
 });
 
-test('equal content has an equal hash, whatever the order in which it was added', () => {
+test('equal content has an equal hash, whatever the order in which it was added', async () => {
   const cell = fc.record({
     session: fc.nat(4),
     submitMs: fc.nat(1000),
@@ -93,8 +93,8 @@ test('equal content has an equal hash, whatever the order in which it was added'
     selector: (c) => `${c.session}/${c.submitMs}`,
     minLength: 1,
   });
-  fc.assert(
-    fc.property(distinct, fc.infiniteStream(fc.nat()), (cells, keys) => {
+  await fc.assert(
+    fc.property(distinct, fc.iterator(fc.nat()), (cells, keys) => {
       const build = (list: typeof cells, ids: number[]) => {
         const builder = new TraceBuilder();
         const handles = new Map<number, number>();

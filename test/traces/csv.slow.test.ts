@@ -1,7 +1,7 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { parseDecimal } from '../../traces/tables/numbers.ts';
@@ -36,7 +36,7 @@ test('any text survives a round trip through CsvWriter and the CSV reader', asyn
       fc.array(fc.array(field, { minLength: width, maxLength: width }), { minLength: 1 }),
     );
   await fc.assert(
-    fc.asyncProperty(rows, async (written) => {
+    fc.property(rows, async (written) => {
       const columns = written[0]!.map((_, c) => `c${c}`);
       const path = fresh();
       const csv = CsvWriter.open(path, columns);
@@ -70,7 +70,7 @@ test('any finite number comes back as the same double', async () => {
     ),
   );
   await fc.assert(
-    fc.asyncProperty(fc.array(value, { minLength: 1 }), async (numbers) => {
+    fc.property(fc.array(value, { minLength: 1 }), async (numbers) => {
       const path = fresh();
       const csv = CsvWriter.open(path, ['n']);
       for (const n of numbers) csv.row([n]);
@@ -103,7 +103,7 @@ test('decimal text is read as the nearest double, whatever its length', async ()
     )
     .map(([minus, whole, part]) => `${minus ? '-' : ''}${whole}${part === '' ? '' : `.${part}`}`);
   await fc.assert(
-    fc.asyncProperty(fc.array(text, { minLength: 1, maxLength: 50 }), async (texts) => {
+    fc.property(fc.array(text, { minLength: 1, maxLength: 50 }), async (texts) => {
       const path = put(fresh(), `n\n${texts.join('\n')}\n`);
       const back: number[] = [];
       await readTable(path, { required: ['n'] }, (row) => {

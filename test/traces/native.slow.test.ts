@@ -11,7 +11,7 @@ import {
 } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { gzipSync } from 'node:zlib';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { resourceVector } from '../../core/state/resources.ts';
@@ -92,7 +92,7 @@ function bytesOf(path: string): Record<string, string> {
 
 test('a native trace round-trips through binary and CSV, and is rewritten byte for byte', async () => {
   await fc.assert(
-    fc.asyncProperty(traces, fc.nat(), async (trace, seed) => {
+    fc.property(traces, fc.nat(), async (trace, seed) => {
       const path = write(trace, seed);
       assert.equal(readdirSync(path).sort(), FILES);
       const quick = await loadTrace(path);

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { defaultResourcesForGpus } from '../../core/state/resources.ts';
@@ -71,8 +71,8 @@ test('cells without GPUs or duration, and no cells at all, give an empty oracle'
   assert.is(idealGpuMs(oracle, 100), 0);
 });
 
-test('idealGpuUsageOf and its integrals match a brute-force count', () => {
-  fc.assert(
+test('idealGpuUsageOf and its integrals match a brute-force count', async () => {
+  await fc.assert(
     fc.property(someCells, fc.nat(80), fc.constantFrom(1, 4, 8), (cells, untilMs, gpusPerHost) => {
       const oracle = idealGpuUsageOf(traceOf(cells));
       let gpuMs = 0;
@@ -90,8 +90,8 @@ test('idealGpuUsageOf and its integrals match a brute-force count', () => {
   );
 });
 
-test('idealGpuUsageOf has increasing times, no repeated values, and ends at 0', () => {
-  fc.assert(
+test('idealGpuUsageOf has increasing times, no repeated values, and ends at 0', async () => {
+  await fc.assert(
     fc.property(someCells, (cells) => {
       const { timesMs, gpuMillis } = idealGpuUsageOf(traceOf(cells));
       for (let i = 1; i < timesMs.length; i++) {

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { mean, quantileSorted, sortedCopy } from '../../traces/native/quantiles.ts';
@@ -16,8 +16,8 @@ function naive(values: readonly number[], p: number): number {
 const values = fc.array(fc.double({ min: -1e6, max: 1e6, noNaN: true }), { minLength: 1 });
 const share = fc.double({ min: 0, max: 1, noNaN: true });
 
-test('quantiles agree with the definition', () => {
-  fc.assert(
+test('quantiles agree with the definition', async () => {
+  await fc.assert(
     fc.property(values, share, (list, p) => {
       const found = quantileSorted(sortedCopy(list), p);
       assert.ok(Math.abs(found - naive(list, p)) <= 1e-6, `${found} ${naive(list, p)}`);
@@ -26,8 +26,8 @@ test('quantiles agree with the definition', () => {
   );
 });
 
-test('quantiles are bounded, ordered, and exact at the ends', () => {
-  fc.assert(
+test('quantiles are bounded, ordered, and exact at the ends', async () => {
+  await fc.assert(
     fc.property(values, share, share, (list, a, b) => {
       const sorted = sortedCopy(list);
       const low = quantileSorted(sorted, Math.min(a, b));

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../core/errors.ts';
@@ -106,8 +106,8 @@ function refusal(code: NbosError['code']): (error: unknown) => boolean {
   return (error) => error instanceof NbosError && error.code === code;
 }
 
-test('a window keeps every session open in it, clipped, with the cells submitted in it', () => {
-  fc.assert(
+test('a window keeps every session open in it, clipped, with the cells submitted in it', async () => {
+  await fc.assert(
     fc.property(plans, fc.nat(300), fc.integer({ min: 1, max: 300 }), (sessions, a, length) => {
       const trace = traceOf(sessions);
       const b = a + length;
@@ -176,8 +176,8 @@ test('sample() uses the given window, or the whole trace without one', () => {
   assert.throws(() => sample(trace, { peakGpus: 0, seed: 1 }), refusal('trace-unreachable'));
 });
 
-test('the peak of reserved GPUs equals a count at every moment', () => {
-  fc.assert(
+test('the peak of reserved GPUs equals a count at every moment', async () => {
+  await fc.assert(
     fc.property(plans, (sessions) => {
       const trace = traceOf(sessions);
       let peak = 0;
@@ -194,8 +194,8 @@ test('the peak of reserved GPUs equals a count at every moment', () => {
   );
 });
 
-test('resample draws as many sessions as the trace has, each with a new id', () => {
-  fc.assert(
+test('resample draws as many sessions as the trace has, each with a new id', async () => {
+  await fc.assert(
     fc.property(plans, fc.nat(1_000), (sessions, seed) => {
       const trace = traceOf(sessions);
       const drawn = resample(trace, seed);
@@ -214,8 +214,8 @@ test('resample draws as many sessions as the trace has, each with a new id', () 
   assert.ok(distinct.size > 105 && distinct.size < 150, `${distinct.size} of 200 were drawn`);
 });
 
-test('scaleGaps multiplies think times by the factor, and changes nothing else', () => {
-  fc.assert(
+test('scaleGaps multiplies think times by the factor, and changes nothing else', async () => {
+  await fc.assert(
     fc.property(plans, fc.constantFrom(0.5, 1, 2, 3.7), (sessions, factor) => {
       const trace = traceOf(sessions);
       const scaled = scaleGaps(trace, factor);
@@ -251,8 +251,8 @@ function tailOf(s: PlainSession): number {
   return s.endMs - (last === undefined ? s.startMs : last.submitMs + last.durationMs);
 }
 
-test('splitSessions leaves no gap above gapMs, and loses or moves no cell', () => {
-  fc.assert(
+test('splitSessions leaves no gap above gapMs, and loses or moves no cell', async () => {
+  await fc.assert(
     fc.property(plans, fc.nat(50), fc.boolean(), (sessions, gapMs, onGpuChange) => {
       const trace = traceOf(sessions);
       const cut = splitSessions(trace, { gapMs, onGpuChange });
@@ -304,8 +304,8 @@ test('splitSessions gives each part its id, start, end and resource request', ()
   assert.equal(plain(splitSessions(trace, {})), plain(trace));
 });
 
-test('padded sessions close later and stay the same otherwise', () => {
-  fc.assert(
+test('padded sessions close later and stay the same otherwise', async () => {
+  await fc.assert(
     fc.property(plans, fc.nat(500), (sessions, padMs) => {
       const trace = traceOf(sessions);
       const padded = plain(extendSessionEnds(trace, padMs));

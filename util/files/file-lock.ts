@@ -1,12 +1,7 @@
 import type { FileHandle } from 'node:fs/promises';
-import { createRequire } from 'node:module';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { tryLock } from 'fs-native-extensions';
 import { NbosError } from '../../core/errors.ts';
-
-/** Version 1.6.0 has type declarations, but crashes Node 20. */
-const native: { tryLock(fd: number, options: { shared: boolean }): boolean } = createRequire(
-  import.meta.url,
-)('fs-native-extensions');
 
 const MAX_WAIT_MS = 60_000;
 const POLL_MS = 15;
@@ -21,7 +16,7 @@ const NO_LOCKS = /^(ENOSYS|ENOTSUP|EINVAL|Unknown system error -37)$/;
 export async function lockFile(file: FileHandle, name: string, kind: 'read' | 'write') {
   const deadline = performance.now() + MAX_WAIT_MS;
   try {
-    while (!native.tryLock(file.fd, { shared: kind === 'read' })) {
+    while (!tryLock(file.fd, { shared: kind === 'read' })) {
       if (performance.now() > deadline)
         throw new NbosError(
           'data-locked',

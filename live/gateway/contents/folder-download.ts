@@ -1,4 +1,3 @@
-import { createRequire } from 'node:module';
 import type { Readable, Writable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { createGzip } from 'node:zlib';
@@ -9,12 +8,6 @@ import type { UserWorkspace } from './user-files.ts';
 
 /** The largest size that a tar header can state. */
 const MAX_FILE_BYTES = 8 ** 11 - 1;
-
-/** The part of the package tar-stream that is used here. It comes without types. */
-interface Pack extends Readable {
-  entry(header: ArchiveMember): Writable;
-  finalize(): void;
-}
 
 /** Streams a directory as a .tar.gz file, with backpressure. */
 export async function streamFolderAsTarGz(
@@ -31,23 +24,24 @@ export async function streamFolderAsTarGz(
       413,
       `${path}/${large.name} is too large for an archive: move it out, and download it alone`,
     );
-  const pack: Pack = createRequire(import.meta.url)('tar-stream').pack();
+  const pack = (await import('tar-stream')).pack();
   const packed = createGzip({ level: 1 });
+  async function* contentsOf({ name, size }: ArchiveMember): AsyncGenerator<Uint8Array> {
+    for (let at = 0; at < size; at += DOWNLOAD_CHUNK_BYTES)
+      yield files.readMember(path, name, at, Math.min(DOWNLOAD_CHUNK_BYTES, size - at));
+  }
   const fill = async (): Promise<void> => {
     for (const member of members) {
       const entry = pack.entry({ ...member, name: `${name}/${asLatin1(member.name)}` });
-      for (let at = 0; at < member.size; at += DOWNLOAD_CHUNK_BYTES) {
-        const bytes = Math.min(DOWNLOAD_CHUNK_BYTES, member.size - at);
-        const piece = await files.readMember(path, member.name, at, bytes);
-        await new Promise((written) => entry.write(piece, written));
-        if (packed.destroyed) return;
-      }
-      await new Promise((ended) => entry.end(ended));
+      // The streams of tar-stream work with Node's, but have their own types.
+      await pipeline(contentsOf(member), entry as unknown as Writable);
     }
     pack.finalize();
   };
   // A failure breaks the response off, so that the browser reports the download as failed.
-  Promise.all([fill(), pipeline(pack, packed)]).catch((error) => packed.destroy(error));
+  Promise.all([fill(), pipeline(pack as unknown as Readable, packed)]).catch((error) =>
+    packed.destroy(error),
+  );
   context.env.outgoing.once('close', () => packed.destroy());
   // Readable.toWeb would queue thousands of chunks for a slow client.
   const pieces = packed[Symbol.asyncIterator]();

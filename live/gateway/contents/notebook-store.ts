@@ -43,7 +43,9 @@ interface SaveOptions {
 
 /** Hashes without blocking the event loop. */
 export async function sha256(bytes: Uint8Array): Promise<string> {
-  return Buffer.from(await subtle.digest('SHA-256', bytes)).toString('hex');
+  return Buffer.from(await subtle.digest('SHA-256', bytes as Uint8Array<ArrayBuffer>)).toString(
+    'hex',
+  );
 }
 
 function hasStatus(error: unknown, status: number): error is HttpError {

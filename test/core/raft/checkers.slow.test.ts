@@ -1,5 +1,5 @@
 // time-limit: 600 s
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { RaftEntry } from '../../../core/raft/index.ts';
@@ -142,10 +142,10 @@ function historyOf(drawn: typeof HISTORY extends fc.Arbitrary<infer Drawn> ? Dra
   return history;
 }
 
-test('the check of linearizability agrees with a search through all orders', () => {
+test('the check of linearizability agrees with a search through all orders', async () => {
   let sound = 0;
   let broken = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(HISTORY, (drawn) => {
       const history = historyOf(drawn);
       const expected = linearizable(history, []);

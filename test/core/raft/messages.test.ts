@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../../core/errors.ts';
@@ -67,8 +67,8 @@ test('isMessage rejects entries with index gaps, decreasing terms or future term
     assert.not.ok(isMessage({ ...append, entries }), JSON.stringify(entries));
 });
 
-test('isMessage never throws, whatever its input', () => {
-  fc.assert(
+test('isMessage never throws, whatever its input', async () => {
+  await fc.assert(
     fc.property(fc.anything(), (value) => {
       isMessage(value);
       for (const message of samples())
@@ -115,9 +115,9 @@ const ANY_MESSAGE = fc.record({
   }),
 });
 
-test('arbitrary well-formed messages are handled, or throw invariant-violated', () => {
+test('arbitrary well-formed messages are handled, or throw invariant-violated', async () => {
   const lies = fc.array(ANY_MESSAGE, { maxLength: 40 });
-  fc.assert(
+  await fc.assert(
     fc.property(lies, fc.boolean(), (messages, leads) => {
       const group = Group.withLogs([[1, 1, 2], [1, 1, 2], [1]]);
       if (leads) group.elect(1);

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import {
@@ -19,9 +19,9 @@ test('any two majorities meet', () => {
   }
 });
 
-test('reachedByQuorum returns the largest number that a majority has reached', () => {
+test('reachedByQuorum returns the largest number that a majority has reached', async () => {
   const numbers = fc.array(fc.integer({ min: 0, max: 9 }), { minLength: 1, maxLength: 7 });
-  fc.assert(
+  await fc.assert(
     fc.property(numbers, (reached) => {
       const config = configurationOf(reached.map((_, at) => at + 1));
       const found = reachedByQuorum(config, (id) => reached[id - 1]!);
@@ -37,9 +37,9 @@ test('reachedByQuorum returns the largest number that a majority has reached', (
   );
 });
 
-test('tallyVotes decides exactly when the outstanding votes cannot change the result', () => {
+test('tallyVotes decides exactly when the outstanding votes cannot change the result', async () => {
   const votes = fc.array(fc.constantFrom(true, false, undefined), { minLength: 1, maxLength: 7 });
-  fc.assert(
+  await fc.assert(
     fc.property(votes, (given) => {
       const config = configurationOf(given.map((_, at) => at + 1));
       const cast = new Map<number, boolean>();
@@ -71,8 +71,8 @@ const CHANGES = fc.array(
   { maxLength: 30 },
 );
 
-test('applyConfigChange gives a valid configuration that differs by at most one voter', () => {
-  fc.assert(
+test('applyConfigChange gives a valid configuration that differs by at most one voter', async () => {
+  await fc.assert(
     fc.property(CHANGES, (changes) => {
       let config = configurationOf([1, 2, 3]);
       for (const change of changes) {

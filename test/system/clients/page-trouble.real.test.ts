@@ -34,7 +34,7 @@ class Line {
         });
       }
       browser.pipe(upstream);
-      upstream.on('data', (data) => {
+      upstream.on('data', (data: Buffer) => {
         if (this.#isBad) browser.end(data.subarray(0, data.indexOf('\r\n\r\n') + 10));
         else browser.write(data);
       });

@@ -28,7 +28,7 @@ interface Course {
  * Reads the query of a link from nbgitpuller's generator.
  * @throws HttpError 400
  */
-export function parseNbgitpullerLink(query: Record<string, string>): Course {
+export function parseNbgitpullerLink(query: Record<string, string | undefined>): Course {
   const given = Object.entries(query).map(([name, value]) => [name.toLowerCase(), value] as const);
   const {
     repo = '',

@@ -42,7 +42,7 @@ export async function checkAgentLoss(
   });
   try {
     const { value } = await createInterface(agent.stdout)[Symbol.asyncIterator]().next();
-    const [first, folder, directory] = JSON.parse(value) as [number, string, string];
+    const [first, folder, directory] = JSON.parse(value!) as [number, string, string];
     const pid = descendantsOf(first)[0] ?? first;
     const step = (): number => Number(readProcFile(pid, 'comm')) || 0;
     const advances = async (steps: number): Promise<void> => {

@@ -1,5 +1,5 @@
 import { connect, type Socket } from 'node:net';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { FIRST_SEED } from '../../../support/seeds.ts';
@@ -52,7 +52,7 @@ test('random request bodies cause no internal server error', async () => {
     ['POST', '/nbos/tokens'],
     ['POST', `/nbos/kernels/${kernel}/migrate`],
   );
-  const check = fc.asyncProperty(routes, body, async ([method, path], text) => {
+  const check = fc.property(routes, body, async ([method, path], text) => {
     const answer = await http.ask(path, { method, body: text });
     await answer.arrayBuffer();
     const unknownSpec = answer.status === 501;
@@ -70,7 +70,7 @@ test('random paths cause no 5xx, and all but /healthz need a token', async () =>
     fc.webFragments({ size: 'small' }),
   );
   const path = fc.array(part, { maxLength: 6 }).map((parts) => `/${parts.join('/')}`);
-  const check = fc.asyncProperty(path, async (at) => {
+  const check = fc.property(path, async (at) => {
     const open = await fetched(http.server.url + at);
     assert.ok(open.status === 403 || open.url.endsWith('/healthz'), `${at}: ${open.status}`);
     const answer = await http.ask(at);
@@ -97,16 +97,13 @@ function upgraded(): Promise<Socket> {
 
 test('random bytes on a WebSocket leave the server serving, and leak no client', async () => {
   const bytes = fc.uint8Array({ minLength: 1, maxLength: 300 });
-  const check = fc.asyncProperty(
-    fc.array(bytes, { minLength: 1, maxLength: 4 }),
-    async (chunks) => {
-      const socket = await upgraded();
-      socket.removeAllListeners('error').on('error', () => undefined);
-      for (const chunk of chunks) if (socket.writable) socket.write(chunk);
-      await new Promise((resolve) => setImmediate(resolve));
-      socket.destroy();
-    },
-  );
+  const check = fc.property(fc.array(bytes, { minLength: 1, maxLength: 4 }), async (chunks) => {
+    const socket = await upgraded();
+    socket.removeAllListeners('error').on('error', () => undefined);
+    for (const chunk of chunks) if (socket.writable) socket.write(chunk);
+    await new Promise((resolve) => setImmediate(resolve));
+    socket.destroy();
+  });
   await fc.assert(check, runs(200));
   await eventually(() => http.service.of(kernel).clients.size === 0).catch(() => undefined);
   assert.is(http.service.of(kernel).clients.size, 0, repeat);
@@ -119,7 +116,7 @@ test('random bytes instead of an HTTP request leave the server serving', async (
     fc.string().map((text) => Buffer.from(`GET ${text} HTTP/1.1\r\nHost: ${text}\r\n\r\n`)),
     fc.string().map((text) => Buffer.from(`POST /api/kernels HTTP/1.1\r\n${text}: 1\r\n\r\n`)),
   );
-  const check = fc.asyncProperty(line, async (data) => {
+  const check = fc.property(line, async (data) => {
     const socket = connect(http.server.port, '127.0.0.1');
     socket.on('error', () => undefined);
     socket.end(data);

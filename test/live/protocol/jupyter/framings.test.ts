@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../../../core/errors.ts';
@@ -37,7 +37,7 @@ function survives(decode: () => unknown): void {
   }
 }
 
-test('a message comes back whole from both framings', () => {
+test('a message comes back whole from both framings', async () => {
   const check = fc.property(channel, message, (on, sent) => {
     assert.equal(decodeV1(encodeV1(on, sent)), { channel: on, message: sent });
     const { data, binary } = encodeLegacy(on, sent);
@@ -48,7 +48,7 @@ test('a message comes back whole from both framings', () => {
       assert.is(String(got.message[part]), String(sent[part]));
     assert.equal(got.message.buffers, sent.buffers);
   });
-  fc.assert(check, RUNS);
+  await fc.assert(check, RUNS);
 });
 
 test('frames are as Jupyter writes them', () => {
@@ -87,13 +87,13 @@ test('numbers keep the form they were written in', () => {
   assert.is(String(decodeLegacy(Buffer.from(text), false).message.content), content);
 });
 
-test('splitJsonMembers splits any JSON object, and rejects other text', () => {
+test('splitJsonMembers splits any JSON object, and rejects other text', async () => {
   const check = fc.property(object, fc.nat(3), (value, indent) => {
     const members = splitJsonMembers(JSON.stringify(value, null, indent));
     assert.equal([...members.keys()].sort(), Object.keys(value).sort());
     for (const [key, text] of members) assert.equal(JSON.parse(text), value[key]);
   });
-  fc.assert(check, RUNS);
+  await fc.assert(check, RUNS);
   assert.equal(splitJsonMembers('{"a":1,"a":2}').get('a'), '2');
   assert.is(splitJsonMembers(' { } ').size, 0);
   for (const bad of ['', '[]', 'null', '7', '{', '{"a":}', '{"a":1}x', '\u0000'])
@@ -103,21 +103,21 @@ test('splitJsonMembers splits any JSON object, and rejects other text', () => {
     );
 });
 
-test('garbage is refused by both framings, whatever it is', () => {
-  fc.assert(
+test('garbage is refused by both framings, whatever it is', async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 200 }), fc.boolean(), (data, binary) => {
       survives(() => decodeV1(Buffer.from(data)));
       survives(() => decodeLegacy(Buffer.from(data), binary));
     }),
     RUNS,
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.json(), (text) => survives(() => decodeLegacy(Buffer.from(text), false))),
     RUNS,
   );
 });
 
-test('damaged frames are refused or read within their bounds', () => {
+test('damaged frames are refused or read within their bounds', async () => {
   const damage = fc.record({
     at: fc.nat(400),
     value: fc.nat(255),
@@ -135,7 +135,7 @@ test('damaged frames are refused or read within their bounds', () => {
       survives(() => decodeLegacy(data, false));
     }
   });
-  fc.assert(check, RUNS);
+  await fc.assert(check, RUNS);
 });
 
 test('every truncation of a frame is refused', () => {

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import {
@@ -8,7 +8,7 @@ import {
 import { splitIntoLines } from '../../../../live/protocol/notebook/model.ts';
 import { FIRST_SEED } from '../../../support/seeds.ts';
 
-test('measureJson never underestimates the indented text', () => {
+test('measureJson never underestimates the indented text', async () => {
   const texts = fc.dictionary(fc.string(), fc.string({ unit: fc.constantFrom('\n', '"', '[') }));
   const property = fc.property(fc.jsonValue(), texts, (value, bundle) => {
     const split = Object.entries(bundle).map(([key, text]) => [key, splitIntoLines(text)]);
@@ -16,7 +16,7 @@ test('measureJson never underestimates the indented text', () => {
     const { bytes } = measureJson(Buffer.from(JSON.stringify([value, bundle]))).indented;
     return bytes >= Buffer.byteLength(indented);
   });
-  fc.assert(property, { seed: FIRST_SEED, numRuns: 500 });
+  await fc.assert(property, { seed: FIRST_SEED, numRuns: 500 });
 });
 
 test('assertJsonSafeToParse refuses deep nesting and millions of objects, but not their like in a text', () => {
