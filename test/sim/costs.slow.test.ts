@@ -2,7 +2,6 @@ import { execFileSync } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { test } from 'uvu';
 import { assertCountsHold } from '../support/counts.ts';
-import { testWithPart } from '../support/skip.ts';
 
 /**
  * Optimised code allocates less, and a background thread decides when it takes over. Without the
@@ -22,10 +21,7 @@ const V8_FLAGS = [
   '--predictable-gc-schedule',
 ];
 
-const NAME = 'events and allocated bytes per cell have not risen for any built-in policy';
-const missing = process.version.startsWith('v20.') ? '' : 'the committed bytes need Node 20';
-
-testWithPart(test, missing, NAME, () => {
+test('events and allocated bytes per cell have not risen for any built-in policy', () => {
   const child = fileURLToPath(new URL('./costs-child.js', import.meta.url));
   const printed = execFileSync(process.execPath, [...V8_FLAGS, child], { encoding: 'utf8' });
   assertCountsHold('simulated-cell', JSON.parse(printed));
