@@ -3,7 +3,7 @@
 // separate modules. Without a current bundle, as after a plain `tsc -b`, it loads those modules.
 // Ubuntu's Node 12 must be able to parse this file: use no `?.`, `??` or top-level `await`.
 import { statSync } from 'node:fs';
-import { isNodeTooOld } from '../core/node-version.ts';
+import { isNodeTooOld, MIN_NODE_VERSION } from '../core/node-version.ts';
 
 const BUNDLE = '../bundle/program.js';
 const BUNDLED_FOLDERS = ['core', 'util', 'traces', 'sim', 'live', 'experiments', 'cli'];
@@ -19,8 +19,8 @@ function modifiedAt(path: string): number {
 
 if (isNodeTooOld(process.versions.node)) {
   process.stderr.write(
-    `nbos: ${process.execPath} is Node ${process.versions.node}; NotebookOS needs 20.19, or 22.12 or later.\n` +
-      'Install Node 24 for all users, from https://nodejs.org/en/download or ' +
+    `nbos: ${process.execPath} is Node ${process.versions.node}; NotebookOS needs ${MIN_NODE_VERSION} or later.\n` +
+      'Install the latest Node 26 for all users, from https://nodejs.org/en/download or ' +
       'https://github.com/nodesource/distributions, and then install NotebookOS again.\n',
   );
   process.exit(1);

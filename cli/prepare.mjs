@@ -6,11 +6,24 @@ import {
   cpSync,
   existsSync,
   mkdirSync,
+  readFileSync,
   realpathSync,
   rmSync,
   symlinkSync,
 } from 'node:fs';
 import { join } from 'node:path';
+
+/** Unlike `npm ci`, `npm pack` ignores `engines`. Node 12 must be able to parse this file. */
+function refuseOldNode() {
+  const { node } = JSON.parse(readFileSync('package.json', 'utf8')).engines;
+  const oldest = node.replace('>=', '');
+  if (process.versions.node.localeCompare(oldest, 'en', { numeric: true }) >= 0) return;
+  console.error(
+    `${process.execPath} is Node ${process.versions.node}, which is too old for NotebookOS.\n` +
+      `Install Node ${oldest} or later, from https://nodejs.org/en/download, and try again.`,
+  );
+  process.exit(1);
+}
 
 /** @param {string} command */
 function run(command) {
@@ -62,6 +75,7 @@ function copyChart() {
 }
 
 undoGlobalLink();
+refuseOldNode();
 if (!existsSync(join('node_modules', '.bin', 'tsc')))
   run('npm ci --global=false --include=dev --ignore-scripts --dry-run=false --no-audit --no-fund');
 build();

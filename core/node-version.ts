@@ -1,9 +1,12 @@
 /**
- * Whether this version of Node is below `engines` in package.json. The command's entry point calls
- * this first, so the file must use no syntax that Node 12 lacks.
+ * The oldest Node that works, as in `engines` of package.json. Early releases of Node 26 take a
+ * truncated zstd file for a whole one, and their `JSON.parse` confuses some keys.
  */
+export const MIN_NODE_VERSION = '26.15';
+
+/** The command's entry point calls this first, so the file must use no syntax that Node 12 lacks. */
 export function isNodeTooOld(version: string): boolean {
   const [major = 0, minor = 0] = version.split('.').map(Number);
-  if (major === 20) return minor < 19;
-  return major === 22 ? minor < 12 : major < 22;
+  const [minMajor = 0, minMinor = 0] = MIN_NODE_VERSION.split('.').map(Number);
+  return major === minMajor ? minor < minMinor : major < minMajor;
 }

@@ -185,7 +185,7 @@ function runFile(file: string, name: string, options: Options): Promise<Outcome>
   child.on('message', (message) => {
     result = message as FileResult;
     clearTimeout(timer);
-    // Node 24 may hang at its end, when V8 compiles in the background.
+    // Node can deadlock in process.exit() while V8 compiles in the background.
     timer = setTimeout(() => endGroup(child), ENDING_MS);
   });
   return new Promise((done) => {

@@ -3,8 +3,8 @@
 #   docker build -f live/swarm/Dockerfile -t notebookos/nbos:1 .
 #
 # The image gets only what `npm pack` takes, and nothing else that may lie in a checkout, such as keys.
-ARG BASE=node:24-bookworm-slim
-ARG PIP_BASE=python:3.12-slim-bookworm
+ARG BASE=node:26-bookworm-slim
+ARG PIP_BASE=python:3.15-slim-bookworm
 
 # The build context has either the sources, or a package that `npm pack` has made of them.
 FROM ${BASE} AS package

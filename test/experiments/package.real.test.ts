@@ -43,12 +43,12 @@ function repository(): string {
 }
 
 /** Runs the manual's commands as printed, but without sudo and into PREFIX. */
-function installWith(npm: string, node: string): void {
+function installWith(npm: string): void {
   const manual = readFileSync(join(PROJECT_ROOT, 'docs/deploying.md'), 'utf8');
   const printed = /```sh\n(.*?)```/s.exec(manual)![1]!;
   for (const name of readdirSync(SCRATCH)) rmSync(join(SCRATCH, name), { recursive: true });
   const script = `
-    export PATH=${PREFIX}/bin:${INSTALLERS}/npm@${npm}/node_modules/.bin:${node}:$PATH
+    export PATH=${PREFIX}/bin:${INSTALLERS}/npm@${npm}/node_modules/.bin:${dirname(process.execPath)}:$PATH
     export CC=/nonexistent CXX=/nonexistent npm_config_nodedir=/nonexistent
     export npm_config_prefix=${PREFIX} npm_config_prefer_offline=true
     export npm_config_audit=false npm_config_loglevel=error
@@ -61,16 +61,15 @@ function installWith(npm: string, node: string): void {
 }
 
 const INSTALLERS = join(PROJECT_ROOT, '.cache/installers');
-const NODE_24 = join(PROJECT_ROOT, '.cache/node/node_modules/.bin');
-const missing = [INSTALLERS, NODE_24].every(existsSync) ? '' : '.ci/install installers node';
+const missing = existsSync(INSTALLERS) ? '' : '.ci/install installers';
 
-for (const npm of ['10', '11', '12'])
+for (const npm of ['11', '12'])
   testWithPart(
     test,
     missing,
     `npm ${npm} installs a script's library, its types and the command`,
     async () => {
-      installWith(npm, npm === '10' ? dirname(process.execPath) : NODE_24);
+      installWith(npm);
       checkPackage();
     },
   );
@@ -144,7 +143,7 @@ export const summary: string | number | undefined = run.summary['cost'];
   const options = ['--noEmit', '--strict', '--module', 'nodenext'];
   call(
     compiler,
-    [...options, '--target', 'es2023', '--lib', 'es2023', '--types', '', 'typed.ts'],
+    [...options, '--target', 'es2025', '--lib', 'es2025', '--types', '', 'typed.ts'],
     PROJECT,
   );
 }

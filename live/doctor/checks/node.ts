@@ -1,5 +1,4 @@
 import { readFile } from 'node:fs/promises';
-import { isNodeTooOld } from '../../../core/node-version.ts';
 import { type DoctorCheck, okResult, problemResult, warningResult } from '../finding.ts';
 
 /**
@@ -9,7 +8,7 @@ import { type DoctorCheck, okResult, problemResult, warningResult } from '../fin
 const FEW_FILES = 4096;
 const TOO_FEW_FILES = 1024;
 
-/** Checks Node's version, and that the required native modules load. */
+/** Checks that the required native modules load. `nbos` does not start on a Node that is too old. */
 export const NODE_CHECK: DoctorCheck = {
   name: 'node',
   applies: () => true,
@@ -24,25 +23,9 @@ export const NODE_CHECK: DoctorCheck = {
         ];
       }
     }
-    return [checkNodeVersion(process.versions.node)];
+    return [okResult(`Node ${process.versions.node} on ${process.platform} ${process.arch}`)];
   },
 };
-
-/**
- * Checks a Node version against the minimums that our dependencies need (`engines` in
- * package.json).
- */
-export function checkNodeVersion(version: string) {
-  if (isNodeTooOld(version))
-    return problemResult(
-      `Node ${version} is too old`,
-      'Install Node 24. 20.19 and 22.12 work too.',
-    );
-  const age = version.startsWith('20.')
-    ? '; it gets no security fixes any more, so prefer Node 24'
-    : '';
-  return okResult(`Node ${version} on ${process.platform} ${process.arch}${age}`);
-}
 
 /** Checks that the limit on open files per process is high enough for a host. */
 export const OPEN_FILES_CHECK: DoctorCheck = {

@@ -18,7 +18,7 @@ import * as assert from 'uvu/assert';
 import { NbosError } from '../../../core/errors.ts';
 import { checkClockSkew } from '../../../live/doctor/checks/clock-skew.ts';
 import { checkDiskSpace } from '../../../live/doctor/checks/disk.ts';
-import { checkNodeVersion, checkOpenFilesLimit } from '../../../live/doctor/checks/node.ts';
+import { checkOpenFilesLimit } from '../../../live/doctor/checks/node.ts';
 import { storeDeniedResult } from '../../../live/doctor/checks/store.ts';
 import { findKernelDeaths } from '../../../live/doctor/diagnose-kernel-deaths.ts';
 import { runDoctorChecks } from '../../../live/doctor/doctor.ts';
@@ -51,13 +51,6 @@ const folder = mkdtempSync(join(tmpdir(), 'nbd-'));
 test.after(() => rmSync(folder, { recursive: true, force: true }));
 
 const GB = 1024 ** 3;
-
-test('a Node that the dependencies do not support is a problem', () => {
-  const isFit = (version: string): boolean => checkNodeVersion(version).level === 'ok';
-  assert.equal(['18.20.0', '20.18.3', '21.7.0', '22.11.0'].filter(isFit), []);
-  assert.ok(['20.19.0', '22.12.0', '24.1.0'].every(isFit));
-  assert.match(checkNodeVersion('20.20.0').found, /no security fixes/);
-});
 
 test('the doctor continues after a check throws or hangs, and skips checks that depend on it', async () => {
   const applies = (): boolean => true;

@@ -20,20 +20,21 @@ const POLL_MS = 1_000;
 const MAX_WAIT_MS = 180_000;
 const GPU_MB = 4_096;
 
-const absent = ['compose', 'node'].find((part) => !existsSync(join(CACHE, part, 'complete')));
+const hasCompose = existsSync(join(CACHE, 'compose/complete'));
 export const MISSING =
   missingEngines ||
   missingMachine ||
-  (absent ? `.cache/${absent} is not there (.ci/install ${absent})` : '');
+  (hasCompose ? '' : '.cache/compose is not there (.ci/install compose)');
 
 const TRUST = 'COPY ca.pem /\nENV NODE_EXTRA_CA_CERTS=/ca.pem PIP_CERT=/ca.pem';
 const INSTALL = 'RUN apt-get update -q && apt-get install -qy --no-install-recommends';
 /** Stand-ins for the images of Docker Hub that the shipped files name, with the real programs. */
 const BASES = {
   'debian:bookworm-slim': `FROM ${BOOTSTRAP_BASE_IMAGE}\n${TRUST}`,
-  'python:3.12-slim-bookworm': `FROM notebookos/kernel:1\nUSER 0\n${TRUST}`,
+  'python:3.15-slim-bookworm': `FROM notebookos/kernel:1\nUSER 0\n${TRUST}`,
   // The pretend toolkit's hook expects Python's directory in every container.
-  'node:24-bookworm-slim': `FROM debian:bookworm-slim
+  'node:26-bookworm-slim': `FROM debian:bookworm-slim
+    ${INSTALL} libatomic1
     COPY node /usr/local/bin/
     COPY npm /opt/npm
     RUN ln -s /opt/npm/bin/npm-cli.js /usr/local/bin/npm
@@ -112,7 +113,7 @@ export class Machines {
     const context = join(this.#engines.folder, 'bases');
     const npm = realpathSync(execFileSync('which', ['npm'], { encoding: 'utf8' }).trim());
     cpSync(dirname(dirname(npm)), join(context, 'npm'), { recursive: true });
-    cpSync(join(CACHE, 'node/node_modules/node/bin/node'), join(context, 'node'));
+    cpSync(process.execPath, join(context, 'node'));
     cpSync('/usr/bin/prometheus', join(context, 'prometheus'));
     cpSync(CERTIFICATES, join(context, 'ca.pem'));
     for (const [tag, recipe] of Object.entries(BASES)) {

@@ -20,8 +20,7 @@ function valueFrom(random: () => number, chars: number, level = 0): unknown {
   const length = pick([1, 2, 3, 100]);
   const members = Array.from({ length }, () => valueFrom(random, chars / length, level + 1));
   if (random() < 0.5) return members;
-  // After a key that is one backslash, `JSON.parse` of Node 24.21 reads the key "\n" as the same.
-  const keyAt = (at: number): string => (pick(WORDS) + (at || '')).replace(/\\/, '$&k');
+  const keyAt = (at: number): string => pick(WORDS) + (at || '');
   return Object.fromEntries(members.map((member, at) => [keyAt(at), member]));
 }
 
