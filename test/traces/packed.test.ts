@@ -1,8 +1,10 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { zstdCompressSync } from 'node:zlib';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { loadTrace } from '../../traces/formats/load.ts';
+import { readBytes } from '../../util/files/input.ts';
 import { dataFile, put, refuses, scratchFolder } from './scratch.ts';
 
 const folder = scratchFolder();
@@ -28,6 +30,13 @@ test('compressed and Parquet files load like plain CSV, or are refused with an u
       assert.match((await refuses(load, 'file-corrupt', /lab\./)).hint, command);
     }
   }
+});
+
+test('a zstd file of several frames is read to its end', async () => {
+  const text = readFileSync(join(PACKED, 'lab.csv'));
+  const frames = [text.subarray(0, 100), text.subarray(100)].map((part) => zstdCompressSync(part));
+  const path = put(join(folder, 'frames.csv.zst'), Buffer.concat(frames));
+  assert.ok(text.equals(Buffer.concat(await Array.fromAsync(readBytes(path)))));
 });
 
 test('a truncated zstd, xz, zip or Parquet file is refused', async () => {

@@ -1,15 +1,9 @@
-import type { Readable } from 'node:stream';
-import { ReadableStream } from 'node:stream/web';
-import { createGunzip } from 'node:zlib';
+import type { Readable, Transform } from 'node:stream';
+import { createGunzip, createZstdDecompress } from 'node:zlib';
 import type { Entry, ZipFile } from 'yauzl';
 import { NbosError } from '../../core/errors.ts';
 
 const CHUNK_BYTES = 1 << 20;
-
-/** Four bytes of zstd can stand for 128 KiB, so a slice of this size unpacks to at most 32 MiB. */
-const ZSTD_SLICE_BYTES = 1 << 10;
-/** The most memory that zstd data may ask its reader for, as in the `zstd` program. */
-const MAX_ZSTD_WINDOW_BYTES = 1 << 27;
 
 type Bytes = AsyncIterable<Uint8Array>;
 
@@ -44,57 +38,33 @@ export function detectCompression(start: Buffer): CompressionFormat | undefined 
   return COMPRESSION_FORMATS.find(({ magic }) => text.startsWith(magic));
 }
 
+function through(packed: Readable, decompressor: Transform): Bytes {
+  packed.on('error', (error) => decompressor.destroy(error));
+  return packed.pipe(decompressor);
+}
+
 function gunzip(packed: Readable): Bytes {
-  const gunzipped = createGunzip({ chunkSize: CHUNK_BYTES });
-  packed.on('error', (error) => gunzipped.destroy(error));
-  return packed.pipe(gunzipped);
+  return through(packed, createGunzip({ chunkSize: CHUNK_BYTES }));
 }
 
 async function* unxz(packed: Readable): AsyncGenerator<Uint8Array> {
   const { XzReadableStream } = (await import('xz-decompress')).default;
-  const source = ReadableStream.from(packed) as unknown as globalThis.ReadableStream<Uint8Array>;
-  yield* new XzReadableStream(source) as unknown as Bytes;
+  yield* new XzReadableStream(ReadableStream.from(packed));
 }
 
 async function* unzstd(packed: Readable, path: string): AsyncGenerator<Uint8Array> {
-  const { Decompress } = await import('fzstd');
-  const ready: Uint8Array[] = [];
-  let ended = false;
-  const stream = new Decompress((chunk, isLast) => {
-    ready.push(chunk);
-    ended ||= isLast === true;
-  });
-  let isFirst = true;
-  for await (const chunk of packed as AsyncIterable<Buffer>) {
-    if (isFirst && zstdWindowBytes(chunk) > MAX_ZSTD_WINDOW_BYTES)
-      throw new NbosError(
-        'file-corrupt',
-        `${path}: its zstd window is larger than ${MAX_ZSTD_WINDOW_BYTES >> 20} MiB`,
-        `Unpack it first: zstd -d --long=31 ${path}`,
-      );
-    isFirst = false;
-    // The decompressor unpacks all that it is given before it returns.
-    for (let at = 0; at < chunk.length; at += ZSTD_SLICE_BYTES) {
-      stream.push(chunk.subarray(at, at + ZSTD_SLICE_BYTES));
-      yield* ready.splice(0);
-    }
+  try {
+    yield* through(packed, createZstdDecompress({ chunkSize: CHUNK_BYTES }));
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== 'ZSTD_error_frameParameter_windowTooLarge')
+      throw error;
+    // This is the default limit of the zstd library, and of the `zstd` program.
+    throw new NbosError(
+      'file-corrupt',
+      `${path}: its zstd window is larger than 128 MiB`,
+      `Unpack it first: zstd -d --long=31 ${path}`,
+    );
   }
-  stream.push(new Uint8Array(0), true);
-  yield* ready;
-  if (!ended)
-    throw new NbosError('file-corrupt', `${path}: damaged zstd data: it ends in the middle`);
-}
-
-/** The window size in a zstd frame header (RFC 8878, 3.1.1.1), which fzstd allocates unchecked. */
-function zstdWindowBytes(frame: Buffer): number {
-  const [, , , , flags = 0, window = 0] = frame;
-  const isSingleSegment = (flags & 0x20) !== 0;
-  if (!isSingleSegment) return 2 ** (10 + (window >> 3)) * (1 + (window & 7) / 8);
-  // A single segment's window is its whole content, whose size follows the dictionary's id.
-  const at = 5 + [0, 1, 2, 4][flags & 3]!;
-  return frame
-    .subarray(at, at + (1 << (flags >> 6)))
-    .reduceRight((sum, byte) => sum * 256 + byte, 0);
 }
 
 /** Yields the decompressed bytes of the only file in a zip archive. */
