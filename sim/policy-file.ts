@@ -10,6 +10,7 @@ import { type Policy, SHAPES } from '../core/policies/policy.ts';
 import { parseConfig } from '../util/config/config.ts';
 import { didYouMeanHint } from '../util/text/suggest.ts';
 import { markIfPolicyReadsFuture } from './future-reading-policies.ts';
+import { importPolicyModule } from './import-policy-module.ts';
 import { guardPolicy } from './policy-guard.ts';
 import { throwSite } from './policy-stack-trace.ts';
 
@@ -66,15 +67,13 @@ async function loadPolicyFile(path: string): Promise<ResolvedPolicy> {
   if (!existsSync(file)) throw new NbosError('file-not-found', `${path}: no such policy file`);
   let loaded: unknown;
   try {
-    // Use tsx's CommonJS loader, which keeps file and line in stack traces for any package type.
-    const { require } = await import('tsx/cjs/api');
-    loaded = require(file, import.meta.url);
+    loaded = await importPolicyModule(file);
   } catch (error) {
     const first = String((error as Error | undefined)?.message ?? error)
       .split('\n')
       .filter(Boolean);
     const reason = first.find((line) => /:\d+:\d+/.test(line)) ?? first[0];
-    const { place = path, details } = throwSite(error, loadPolicyFile.name);
+    const { place = path, details } = throwSite(error, importPolicyModule.name);
     const message = `${place}: it cannot be loaded: ${reason}${details}`;
     throw new NbosError('policy-invalid', message, '', { cause: error });
   }
@@ -83,7 +82,7 @@ async function loadPolicyFile(path: string): Promise<ResolvedPolicy> {
   return { policy, hash: hashWithImports(file), file };
 }
 
-/** tsx wraps the default export once more when the file counts as CommonJS. */
+/** A CommonJS file that sets `exports.default` has its default export wrapped twice. */
 function unwrapDefault(loaded: unknown): unknown {
   let value = loaded;
   for (let depth = 0; depth < 2; depth++) {

@@ -1,5 +1,7 @@
 const FRAME = /^\s+at (?:.*? \()?(?:file:\/\/)?(\/.+:\d+:\d+)\)?$/;
-const LOADER = /\/node_modules\/(tsx|esbuild)\//;
+const LOADER = /\/node_modules\/esbuild\//;
+/** A frame in the code with which esbuild starts a CommonJS file. The bundle's URL ends in a hash. */
+const MODULE_WRAPPER = /\?[0-9a-f]{64}:/;
 const BUILT_IN = /\/dist\/(core|sim|bundle)\//;
 
 /** The source locations of an exception in a policy, for an error message of one line. */
@@ -16,21 +18,13 @@ export interface ThrowSite {
  */
 export function throwSite(error: unknown, entry: string): ThrowSite {
   const lines = (error instanceof Error ? (error.stack ?? '') : '').split('\n');
-  const end = lines.findIndex((line) => line.includes(`${entry} `));
+  const end = lines.findIndex((line) => line.includes(`${entry} `) || MODULE_WRAPPER.test(line));
   const frames = lines
     .slice(0, end < 0 ? undefined : end)
-    .filter((_, at) => !isModuleWrapper(lines, at))
     .flatMap((line) => FRAME.exec(line)?.[1] ?? [])
     .filter((frame) => !LOADER.test(frame));
   const [place, ...callers] = new Set(frames.filter((frame) => !BUILT_IN.test(frame)));
   const parts = callers.map((caller) => `called from ${caller}`);
   if (frames[0] !== place) parts.unshift(`in built-in code at ${frames[0]}`);
   return { place, details: parts.length === 0 ? '' : ` (${parts.join('; ')})` };
-}
-
-/** True for the frame of the function in which tsx wraps a module. It points at the file's end. */
-function isModuleWrapper(lines: readonly string[], at: number): boolean {
-  const fileOf = (line = '') => FRAME.exec(line)?.[1]?.replace(/:\d+:\d+$/, '');
-  const isOutermost = lines[at + 1]?.includes('Module._compile') === true;
-  return isOutermost && fileOf(lines[at]) === fileOf(lines[at - 1]);
 }

@@ -142,8 +142,7 @@ class Pool<Run, Outcome> {
 
   #fork(slot: Slot<Run>): ChildProcess {
     const { forwardsOutput } = this.#options;
-    // `fork` passes on this process's Node options, so a worker can load TypeScript if its parent
-    // can.
+    // `fork` passes on this process's Node options, such as the heap's limit.
     const child = fork(fileURLToPath(this.#options.worker), [], {
       stdio: ['ignore', forwardsOutput ? 'inherit' : 'ignore', 'pipe', 'ipc'],
       // JSON would lose a trace's typed arrays, and NaN.

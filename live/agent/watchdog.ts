@@ -44,7 +44,6 @@ export class Watchdog implements StallWatchdog {
   #start(): ChildProcess | undefined {
     const here = import.meta.url;
     const file = fileURLToPath(new URL(`watchdog-child${extname(here)}`, here));
-    const execArgv = file.endsWith('.ts') ? process.execArgv : [];
     const ofEngine = Object.entries(process.env).filter(([name]) => name.startsWith('DOCKER_'));
     const env = Object.fromEntries(ofEngine);
     let child: ChildProcess | undefined;
@@ -56,7 +55,7 @@ export class Watchdog implements StallWatchdog {
     };
     try {
       // `detached` keeps the watchdog running when the agent's process group is stopped.
-      child = fork(file, [], { env, execArgv, detached: true, stdio: 'ignore' });
+      child = fork(file, [], { env, execArgv: [], detached: true, stdio: 'ignore' });
       child.on('error', failed).on('exit', failed);
       child.on('message', (id) => this.#paused(id)).unref();
       child.channel?.unref();

@@ -74,7 +74,7 @@ for (const policy of Object.values(POLICIES)) {
       } catch (error) {
         const text = process.env['NBOS_SEED'] ? (error as Error).stack : (error as Error).message;
         failures.push(
-          `NBOS_SEED=${seed} npx tsx test/core/long-runs.slow.test.ts  # ${policy.name}: ${text}`,
+          `NBOS_SEED=${seed} node test/core/long-runs.slow.test.ts  # ${policy.name}: ${text}`,
         );
       }
     }

@@ -36,7 +36,7 @@ for (const [kind, draw, play, share] of KINDS) {
       } catch (error) {
         const { name } = drawn.policy;
         const text = process.env['NBOS_SEED'] ? (error as Error).stack : (error as Error).message;
-        failures.push(`NBOS_SEED=${seed} npx tsx test/core/swarm.slow.test.ts  # ${name}: ${text}`);
+        failures.push(`NBOS_SEED=${seed} node test/core/swarm.slow.test.ts  # ${name}: ${text}`);
         if (process.env['NBOS_SEED']) console.log(JSON.stringify(drawn.config));
       }
     }

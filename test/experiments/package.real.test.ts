@@ -11,7 +11,7 @@ import {
   rmSync,
   symlinkSync,
 } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { PROJECT_ROOT, testWithPart } from '../support/skip.ts';
@@ -48,7 +48,7 @@ function installWith(npm: string): void {
   const printed = /```sh\n(.*?)```/s.exec(manual)![1]!;
   for (const name of readdirSync(SCRATCH)) rmSync(join(SCRATCH, name), { recursive: true });
   const script = `
-    export PATH=${PREFIX}/bin:${INSTALLERS}/npm@${npm}/node_modules/.bin:${dirname(process.execPath)}:$PATH
+    export PATH=${PREFIX}/bin:${INSTALLERS}/npm@${npm}/node_modules/.bin:$PATH
     export CC=/nonexistent CXX=/nonexistent npm_config_nodedir=/nonexistent
     export npm_config_prefix=${PREFIX} npm_config_prefer_offline=true
     export npm_config_audit=false npm_config_loglevel=error

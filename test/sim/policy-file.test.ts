@@ -75,6 +75,51 @@ test('resolvePolicy loads TypeScript and JavaScript files, as ES modules or Comm
   });
 });
 
+test('a policy file may use all of TypeScript, in any kind of folder', async () => {
+  const main = `
+    import { Policy } from 'notebookos/policy';
+    import { one } from './one';
+    import { two } from './two.js';
+    import three from './three.json';
+    import four from 'four';
+    enum Word { Five = 'five' }
+    class Box { constructor(readonly word: string) {} }
+    const six = new Box(require('node:path').basename('/six')).word;
+    const words = [one, two, three, four, Word.Five, six];
+    ${GOOD.replace(`'Mine.'`, `words.join(' ')`).replace(/;$/, ' satisfies Policy;')}`;
+  for (const folder of ['plain', 'node_modules/shipped'])
+    for (const type of [undefined, 'module', 'commonjs']) {
+      const files = {
+        [`${folder}/package.json`]: JSON.stringify({ type }),
+        [`${folder}/mine.ts`]: main,
+        [`${folder}/one.ts`]: `export const one: string = 'one';`,
+        [`${folder}/two.ts`]: `export const two: string = 'two';`,
+        [`${folder}/three.json`]: '"three"',
+        'node_modules/four/index.js': `module.exports = 'four';`,
+      };
+      await withFiles(files, async (dir) => {
+        const { policy } = await resolvePolicy(join(dir, folder, 'mine.ts'));
+        assert.is(policy.summary, 'one two three four five six', `${folder}, ${type}`);
+      });
+    }
+});
+
+test('an exception while a file loads has only lines of the file that led to it', async () => {
+  const text = 'function fail() { throw new Error("boom"); }\nfail();\n';
+  const files = {
+    'mine.ts': `${text}export default {};`,
+    'mine.cjs': `${text}module.exports = {};`,
+    'node_modules/shipped/mine.ts': `${text}export default {};`,
+  };
+  await withFiles(files, async (dir) => {
+    for (const file of Object.keys(files).map((name) => join(dir, name)))
+      assert.is(
+        await fault(() => resolvePolicy(file)),
+        `policy-invalid ${file}:1:25: it cannot be loaded: boom (called from ${file}:2:1) `,
+      );
+  });
+});
+
 test('the hash of a policy file changes when a file that it imports changes', async () => {
   const files = {
     'mine.ts': `import { sentence } from './words.ts';\n${GOOD.replace(`'Mine.'`, 'sentence')}`,

@@ -38,7 +38,7 @@ export function testWithPart(test: Test, missing: string, name: string, body: Bo
     });
 }
 
-/** The root of the checkout, from sources run by tsx and from dist/ alike. */
+/** The root of the checkout, from the sources and from dist/ alike. */
 export const PROJECT_ROOT = projectRoot();
 
 function projectRoot(): string {

@@ -9,9 +9,7 @@ import type { UnixAccount } from './kernel-rights-and-secrets.ts';
  */
 export function forkSiblingModule(beside: string, name: string, stdio: StdioOptions): ChildProcess {
   const file = fileURLToPath(new URL(`${name}${extname(beside)}`, beside));
-  // Pass our Node flags on only if the child is a .ts file, which needs the same TypeScript loader.
-  const execArgv = file.endsWith('.ts') ? process.execArgv : [];
-  return fork(file, [], { env: {}, execArgv, stdio });
+  return fork(file, [], { env: {}, execArgv: [], stdio });
 }
 
 /** Drops root permanently. Load all modules first: the account may be unable to read them. */

@@ -7,7 +7,7 @@ import { type Ended, ended } from '../nbos.ts';
 
 /** Words after `node` that start the program: the source where tests run from source. */
 export const PROGRAM_WORDS: readonly string[] = import.meta.url.endsWith('.ts')
-  ? ['--import', import.meta.resolve('tsx'), join(PROJECT_ROOT, 'cli', 'main.ts')]
+  ? [join(PROJECT_ROOT, 'cli', 'main.ts')]
   : [PROGRAM];
 
 const LIMIT_MS = 60_000;

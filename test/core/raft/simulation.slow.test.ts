@@ -25,7 +25,7 @@ test(`${COUNT} simulated Raft groups stay safe under faults, from seed ${FIRST_S
     } catch (error) {
       const { stack, message } = error as Error;
       const text = process.env['NBOS_SEED'] ? stack : message.slice(0, 300);
-      failures.push(`NBOS_SEED=${seed} npx tsx test/core/raft/simulation.slow.test.ts  # ${text}`);
+      failures.push(`NBOS_SEED=${seed} node test/core/raft/simulation.slow.test.ts  # ${text}`);
       if (process.env['NBOS_SEED']) console.log(plan);
     }
   }

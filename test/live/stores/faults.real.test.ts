@@ -1,12 +1,11 @@
 // time-limit: 1800 s
 import { execFile } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import { existsSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { createServer, type Server as HttpServer } from 'node:http';
 import { type AddressInfo, connect, createServer as createTcp } from 'node:net';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { extname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
@@ -154,13 +153,11 @@ for (const { name, missing, start, url, prepare } of KINDS) {
   });
 }
 
-const WORKER = fileURLToPath(new URL('./large-object.ts', import.meta.url));
+const WORKER = fileURLToPath(new URL(`./large-object${extname(import.meta.url)}`, import.meta.url));
 const MAX_MB = 220;
 
 async function large(url: string): Promise<void> {
-  const built = WORKER.replace(/\.ts$/, '.js');
-  const words = existsSync(WORKER) ? ['--import', 'tsx', WORKER] : [built];
-  const { stdout } = await promisify(execFile)(process.execPath, [...words, url, String(LARGE)], {
+  const { stdout } = await promisify(execFile)(process.execPath, [WORKER, url, String(LARGE)], {
     timeout: 600_000,
   });
   const took = JSON.parse(stdout);

@@ -236,7 +236,7 @@ containerTest('an agent that is not root has kernels of its own user', async () 
     'finally { await kernel.stop(); }';
   // As a member of the group that may use the engine.
   const { gid } = statSync(engine.replace('unix://', ''));
-  const argv = ['--import', 'tsx', '--input-type=module', '-e', program];
+  const argv = ['--input-type=module', '-e', program];
   const env = { PATH: process.env['PATH'], HOME: root, NBOS_TEST_ENGINE: engine };
   const agent = spawnSync(process.execPath, argv, {
     cwd: PROJECT_ROOT,

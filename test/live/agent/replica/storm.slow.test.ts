@@ -203,7 +203,7 @@ for (const seed of seedsWith(SEEDS, REGRESSIONS))
       await storm(seed);
     } catch (error) {
       process.stderr.write(
-        `repeat with NBOS_SEED=${seed} npx tsx test/live/agent/replica/storm.slow.test.ts\n`,
+        `repeat with NBOS_SEED=${seed} node test/live/agent/replica/storm.slow.test.ts\n`,
       );
       throw error;
     }

@@ -30,7 +30,7 @@ for (const isPerCell of [false, true]) {
         run(world);
       } catch (error) {
         const story = world.story.slice(-40).join('\n');
-        const again = `NBOS_SEED=${seed} npx tsx test/live/gateway/control/cells/random.test.ts`;
+        const again = `NBOS_SEED=${seed} node test/live/gateway/control/cells/random.test.ts`;
         throw new Error(`${again}\n${story}\n${(error as Error).message}`, { cause: error });
       }
       for (const kind of world.seen) seen.add(kind);
