@@ -5,7 +5,8 @@ import type { CellResult, KernelRuntime, RuntimeFactory } from '../agent/index.t
 import type { KernelRights } from '../protocol/grants/kernel-rights-and-secrets.ts';
 import { newHeader } from '../protocol/jupyter/headers.ts';
 import { parseObject } from '../protocol/jupyter/json-fields.ts';
-import type { KernelMeta } from '../protocol/log/entries.ts';
+import type { Delta, KernelMeta } from '../protocol/log/entries.ts';
+import { pinReason } from '../protocol/log/reasons-to-keep-process.ts';
 
 const VARIABLE = 'sample';
 /**
@@ -27,17 +28,36 @@ export interface SaveLoadTrialOptions extends Pick<KernelMeta, 'argv' | 'env'> {
   sockets: string;
 }
 
+/** Neither field is set if kernels can move. */
+export interface SaveLoadResult {
+  /** Why the variable did not arrive. */
+  failure?: string | undefined;
+  /** The private parts of this Python that do not work as the helper expects. */
+  failedProbes?: string | undefined;
+}
+
 /**
  * Records a variable in one kernel process and loads it in a second one, through the code that an
- * agent uses. Returns what went wrong, or '' if the variable arrived.
+ * agent uses.
  * @throws NbosError kernel-failed, kernel-died, and the errors of a container engine
  */
-export async function trySaveAndLoad(trial: SaveLoadTrialOptions): Promise<string> {
+export async function trySaveAndLoad(trial: SaveLoadTrialOptions): Promise<SaveLoadResult> {
   const meta = metaOf(trial);
   const { delta, helperError } = await withKernel(trial, meta, (kernel) =>
     runCell(kernel, `${VARIABLE} = ${VALUE}`),
   );
-  if (delta === null) return `a kernel cannot record variables: ${helperError}`;
+  if (delta === null) return { failure: `a kernel cannot record variables: ${helperError}` };
+  return {
+    failure: await tryLoad(trial, meta, delta),
+    failedProbes: pinReason(delta, 'interpreter') || undefined,
+  };
+}
+
+async function tryLoad(
+  trial: SaveLoadTrialOptions,
+  meta: KernelMeta,
+  delta: Delta,
+): Promise<string | undefined> {
   if (!delta.units.some(({ names }) => names.includes(VARIABLE))) {
     const reason = delta.unreplicated[0]?.reason ?? 'the record does not contain it';
     return `a kernel cannot record a variable of 1 MB: ${reason}`;
@@ -47,7 +67,7 @@ export async function trySaveAndLoad(trial: SaveLoadTrialOptions): Promise<strin
     const [failure] = (await kernel.apply(update)).failed;
     if (failure !== undefined) return `a second kernel cannot load a variable: ${failure.message}`;
     await runCell(kernel, `assert ${VARIABLE} == ${VALUE}, 'the loaded variable differs'`);
-    return '';
+    return undefined;
   });
 }
 
@@ -84,6 +104,8 @@ async function runCell(kernel: KernelRuntime, code: string): Promise<CellResult>
     attempt: 1,
     count: 1,
     devices: [],
+    // A failed probe would stop the cell in the second kernel.
+    losses: { accepted: 'pins' },
     request: {
       v: 1,
       type: 'submit',

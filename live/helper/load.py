@@ -61,9 +61,14 @@ def load(source, digest, cache):
     """
     archive = read_archive(source, digest, cache)
     sys.meta_path.insert(0, archive)
+    # With `-X lazy_imports=all`, the package would look for its modules when they are gone.
+    mode = getattr(sys, 'get_lazy_imports', str)()
+    set_mode = getattr(sys, 'set_lazy_imports', str)
+    set_mode('normal')
     try:
         importlib.import_module(PACKAGE + '.install')
     finally:
+        set_mode(mode)
         sys.meta_path.remove(archive)
         for name in archive.texts:
             sys.modules.pop(name, None)

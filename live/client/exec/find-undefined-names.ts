@@ -7,9 +7,10 @@ type Node = ReturnType<typeof parser.parse>['topNode'];
 const PREDEFINED = new Set(
   `abs aiter all anext any ascii bin bool breakpoint bytearray bytes callable chr classmethod
   compile complex copyright credits delattr dict dir divmod enumerate eval exec exit filter float
-  format frozenset getattr globals hasattr hash help hex id input int isinstance issubclass iter
-  len license list locals map max memoryview min next object oct open ord pow print property quit
-  range repr reversed round set setattr slice sorted staticmethod str sum super tuple type vars zip
+  format frozendict frozenset getattr globals hasattr hash help hex id input int isinstance
+  issubclass iter len license list locals map max memoryview min next object oct open ord pow print
+  property quit range repr reversed round sentinel set setattr slice sorted staticmethod str sum
+  super tuple type vars zip
   Ellipsis NotImplemented GeneratorExit KeyboardInterrupt StopAsyncIteration StopIteration
   SystemExit display get_ipython In Out`.split(/\s+/),
 );
@@ -34,12 +35,19 @@ export function undefinedNames(code: string, earlier: readonly string[]): string
 
 export function hasSyntaxError(code: string): boolean {
   let isWrong = false;
-  parser.parse(withoutMagics(code)).iterate({
+  parser.parse(parsableText(code)).iterate({
     enter: ({ type }) => {
       isWrong ||= type.isError;
     },
   });
   return isWrong;
+}
+
+/** The parser knows neither lazy imports nor template strings, whose names are like f-strings'. */
+function parsableText(code: string): string {
+  return withoutMagics(code)
+    .replace(/\blazy[ \t]+(?=(import|from)\b)/g, '')
+    .replace(/\b(r?)t(r?["'])/gi, '$1f$2');
 }
 
 function withoutMagics(code: string): string {
@@ -81,7 +89,7 @@ class CellNames {
   readonly #readLater = new Set<string>();
 
   constructor(code: string) {
-    this.#text = withoutMagics(code);
+    this.#text = parsableText(code);
     this.#visit(parser.parse(this.#text).topNode);
     for (const name of this.#readLater) this.#read(name);
   }

@@ -95,13 +95,19 @@ async function tryKernel(
     data = await mkdtemp(join(parent, '.nbos-doctor-'));
     const factory = await factoryOf(subject, join(data, 'host'));
     const env = environment?.env ?? {};
-    const failure = await trySaveAndLoad({ factory, rights, argv, env, data, sockets });
-    if (failure === '')
-      return okResult('a variable was recorded in one kernel and loaded in another');
-    return problemResult(
-      failure,
-      `Notebooks would lose their variables. Check that ${parent} has room for files, and try another Python or image.`,
-    );
+    const trial = { factory, rights, argv, env, data, sockets };
+    const { failure, failedProbes } = await trySaveAndLoad(trial);
+    if (failure !== undefined)
+      return problemResult(
+        failure,
+        `Notebooks would lose their variables. Check that ${parent} has room for files, and try another Python or image.`,
+      );
+    if (failedProbes !== undefined)
+      return warningResult(
+        `${failedProbes}, so its notebooks neither move nor hibernate`,
+        'Their variables are still saved. Use CPython 3.9 to 3.15, or upgrade NotebookOS.',
+      );
+    return okResult('a variable was recorded in one kernel and loaded in another');
   } catch (error) {
     return problemFromError(error);
   } finally {

@@ -85,7 +85,7 @@ def make_enum(declared):
         space[name] = data
     cls = meta.__new__(meta, declared['name'], bases, space, **options)
     for name, value, data in declared['layout']:
-        member = cls._member_map_[name]
+        member = cls.__members__[name]
         if value is not data and member._value_ != value:
             cls._value2member_map_.pop(member._value_, None)
             member._value_ = value
@@ -100,7 +100,7 @@ def fill_class(cls, names, others, abstract, virtual, members):
     for name in list(vars(cls)):
         if name in names or name in NOT_ATTRIBUTES or name in slots:
             continue
-        if is_enum and (name in ENUM_INTERNALS or name in cls._member_map_):
+        if is_enum and (name in ENUM_INTERNALS or name in cls.__members__):
             continue
         if name not in ('__doc__', '__firstlineno__', '__static_attributes__'):
             type.__delattr__(cls, name)
@@ -111,4 +111,4 @@ def fill_class(cls, names, others, abstract, virtual, members):
         for each in virtual:
             abc.ABCMeta.register(cls, each)
     for name, state in (members or {}).items():
-        vars(cls._member_map_[name]).update(state)
+        vars(cls.__members__[name]).update(state)

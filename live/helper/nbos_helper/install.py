@@ -1,7 +1,7 @@
 """Importing this makes the kernel one of ours."""
 
 from .kernel import HELPER
-from .process import ambient, figures, libraries, native_settings  # noqa: F401
+from .process import ambient, figures, lazy_submodules, libraries, native_settings  # noqa: F401
 
 # Importing registers the adapters, and state is restored in that order.
 from . import libraries as supported_libraries  # noqa: F401

@@ -47,6 +47,8 @@ const RULES = {
   cache: { cost: 'caveat', keepLevel: 2, listedAt: 3 },
   /** A cell has made a call that may have set a library up, and that is not repeated. */
   setting: { cost: 'caveat', keepLevel: 2, listedAt: 3 },
+  /** A private part of Python does not work as the helper expects, so it may miss any change. */
+  interpreter: { cost: 'caveat', keepLevel: 2, listedAt: 3 },
   /** Other state of the process, such as the ids of objects or a library's private counter. */
   state: { cost: 'caveat', keepLevel: 2, listedAt: 4 },
 } as const satisfies Record<string, PinRules>;

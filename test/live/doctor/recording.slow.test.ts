@@ -7,6 +7,7 @@ import type { DoctorFinding } from '../../../live/doctor/finding.ts';
 import { runNbos } from '../../cli/live/run-nbos.ts';
 import { testWithPart } from '../../support/skip.ts';
 import { MISSING_PYTHON, PYTHON } from '../agent/kernel/kernel-kit.ts';
+import { UNKNOWN_IMPORT_LOCK } from '../helper/later-python.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'nbd-'));
 test.after(() => rmSync(folder, { recursive: true, force: true }));
@@ -28,6 +29,7 @@ testWithPart(test, MISSING_PYTHON, 'the doctor fails for kernels that cannot rec
       'import resource; resource.setrlimit(resource.RLIMIT_FSIZE, (100_000, 100_000))',
     ),
     broken: startingWith('import sys; sys.modules["pickle"] = None'),
+    later: startingWith(UNKNOWN_IMPORT_LOCK),
   };
   const site = join(folder, 'site.json');
   writeFileSync(site, JSON.stringify({ workspace, environments }));
@@ -38,12 +40,16 @@ testWithPart(test, MISSING_PYTHON, 'the doctor fails for kernels that cannot rec
   );
   assert.equal(
     findings.map(({ level }) => level),
-    ['ok', 'problem', 'problem'],
+    ['ok', 'problem', 'problem', 'warning'],
     stdout,
   );
   assert.match(findings[1]!.found, /^full: a kernel cannot record .*File too large/);
   assert.match(findings[2]!.found, /^broken: a kernel cannot record variables: .*pickle/);
   assert.match(findings[2]!.todo, data);
+  assert.match(
+    findings[3]!.found,
+    /^later: NotebookOS cannot follow imports on Python 3.*, so its/,
+  );
   assert.is(status, 1);
   assert.equal([readdirSync(data), readdirSync(workspace)], [[], []]);
 });

@@ -21,6 +21,8 @@ for (const python of found)
   for (const name of readdirSync(SCENARIOS).sort()) {
     const path = join(SCENARIOS, name);
     const scenario = readFileSync(path, 'utf8');
+    // Its code is a syntax error, or lacks a built-in name, in an earlier Python.
+    if (python.minor < Number(/^# from Python 3\.(\d+)$/m.exec(scenario)?.[1])) continue;
     const title = `${name.slice(0, -'.txt'.length)} on ipykernel ${python.ipykernel}`;
     const missing = missingFor(scenario, python);
     if (missing.length > 0) skipAloud(test, title, `${missing.join(' and ')} not installed`);

@@ -7,6 +7,8 @@ const LIMIT_MS = 120_000;
 /** A Python with ipykernel, and which of the packages asked for it has. */
 export interface Python {
   readonly path: string;
+  /** 15 for Python 3.15 */
+  readonly minor: number;
   readonly ipykernel: string;
   readonly packages: readonly string[];
 }
@@ -18,7 +20,8 @@ def version(name):
     try: return metadata.version(name)
     except Exception: return ''
 names = 'numpy pandas torch matplotlib joblib tqdm pytest hypothesis ipywidgets loguru'.split()
-print(json.dumps([sys.executable, version('ipykernel'), [n for n in names if version(n)]]))
+print(json.dumps({'path': sys.executable, 'minor': sys.version_info[1],
+    'ipykernel': version('ipykernel'), 'packages': [n for n in names if version(n)]}))
 `;
 
 /** The interpreters that have ipykernel: NBOS_PYTHON, or else the user's and Debian's. */
@@ -28,8 +31,8 @@ export async function pythons(): Promise<Python[]> {
   for (const command of chosen ? [chosen] : ['python3', '/usr/bin/python3']) {
     const probed = await run(command, ['-c', PROBE]).catch(() => undefined);
     if (probed === undefined) continue;
-    const [path, ipykernel, packages] = JSON.parse(probed.stdout) as [string, string, string[]];
-    if (ipykernel !== '') found.set(path, { path, ipykernel, packages });
+    const python = JSON.parse(probed.stdout) as Python;
+    if (python.ipykernel !== '') found.set(python.path, python);
   }
   return [...found.values()];
 }

@@ -79,6 +79,14 @@ def recent(*items, seen=[]):
 split = functools.cache(lambda: tuple(recent()))
 `;
 
+/** With LATE, what is new in Python 3.15. The helper must not use a lazy import for her. */
+const MARKS = `lazy import late.inner
+UNSET, _hidden = sentinel('UNSET'), sentinel('HIDDEN')
+def is_unset(value=_hidden): return value is _hidden or value is UNSET
+def use(n): late.inner.SEEN.append(n)
+`;
+const LATE = ['late/__init__', 'late/inner', 'late/first', 'late/second', 'later'];
+
 /** Its import makes an object that cannot be saved. */
 const REMOTE = `import graphs, socket
 client = graphs.Graph()
@@ -97,6 +105,12 @@ results = {'best': net}
 model.fit()
 tokens = numpy.memmap('tokens.bin', 'uint8', 'r+')
 lines = open('lines.txt')
+import marks
+lazy import late.first
+lazy import late.second
+lazy from later import SEEN as later_seen
+MISSING = sentinel('MISSING')
+blanks, fixed = [MISSING], frozendict(numbers=numbers, default=MISSING)
 logging.basicConfig(filename='runs/train.log', format='%(message)s')`;
 
 const NETS_MISSING =
@@ -135,6 +149,9 @@ export const PROBES: readonly Probe[] = [
   { code: 'scratch and os.path.isdir(scratch.name)', cause: /scratch: temporary/ },
   { code: 'tracker and tracker.SEEN', cause: /`import tracking`/ },
   { code: 'tokens.tolist()', cause: /tokens\.bin|`tokens`/ },
+  { code: 'sorted((k, m.SEEN) for k, m in list(sys.modules.items()) if k.startswith("late"))' },
+  { code: '[(each, each is MISSING, marks.is_unset(each)) for each in blanks], marks.is_unset()' },
+  { code: 'fixed, fixed["numbers"] is numbers, fixed["default"] is MISSING' },
   { code: 'lines.tell()', cause: /lines\.txt|`lines`/ },
 ];
 
@@ -171,6 +188,8 @@ export function writeFiles(folder: string): void {
   write(folder, 'lib/site-packages/graphs.py', GRAPHS);
   write(folder, 'store.py', STORE);
   write(folder, 'remote.py', REMOTE);
+  write(folder, 'marks.py', MARKS);
+  for (const name of LATE) write(folder, `${name}.py`, 'SEEN = []\n');
   write(folder, 'tokens.bin', 'a'.repeat(40));
   write(folder, 'lines.txt', 'line\n'.repeat(STEPS));
   mkdirSync(join(folder, 'runs'));
@@ -187,6 +206,17 @@ function cellsWith(n: number): string[] {
     'lines.readline()',
     `logging.warning('epoch ${n}')`,
     `if tracker is None: import tracking as tracker\ntracker.record(${n})`,
+  ];
+}
+
+/** First and later uses of lazy imports, sentinels and frozen dictionaries. */
+function newValuesWith(n: number): string[] {
+  return [
+    ...['late', 'late.first', 'late.second'].map((name) => `${name}.SEEN.append(${n})`),
+    `later_seen.append(${n})`,
+    `marks.use(${n})`,
+    `blanks.append(${['MISSING', 'marks.UNSET', 'marks._hidden', "sentinel('MISSING')"][n % 4]})`,
+    `fixed |= {'n${n}': [${n}]}`,
   ];
 }
 
@@ -240,6 +270,8 @@ function changesWith(n: number): Record<string, (folder: string) => void> {
 export function stepsOf(seed: number): Step[] {
   const random = seedrandom.alea(`like plain ${seed}`);
   const pick = <T>(items: readonly T[]): T => items[Math.floor(random() * items.length)]!;
+  // A stream of its own, so that a kept seed has the steps with which it found a fault.
+  const drawValue = seedrandom.alea(`new values ${seed}`);
   return Array.from({ length: STEPS }, (): Step => {
     const n = Math.floor(random() * 100);
     const is = pick([
@@ -247,7 +279,8 @@ export function stepsOf(seed: number): Step[] {
       ...(['hibernate', 'hibernate', 'crash', 'compare', 'compare'] as const),
     ]);
     if (is === 'cell') {
-      const code = pick(cellsWith(n));
+      const values = newValuesWith(n);
+      const code = `${pick(cellsWith(n))}\n${values[Math.floor(drawValue() * values.length)]}`;
       return { is, code, name: code };
     }
     if (is !== 'change') return { is, name: is };

@@ -1,8 +1,9 @@
-import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
+import { UNKNOWN_IMPORT_LOCK } from '../../live/helper/later-python.ts';
 import { ownCache } from '../../support/own-cache.ts';
 import { testWithPart } from '../../support/skip.ts';
 import { missingKernel } from './parts.ts';
@@ -130,6 +131,55 @@ withSystem('a loss stops one cell, and those queued behind it', 1, async (system
   assert.match(String((await later.run(saves)).reply['evalue']), 'batches: generator');
   assert.is((await later.run(saves)).text, '22\n');
 });
+
+const COUNTER = 'n = 0\ndef new():\n    global n; n += 1; return n\n';
+
+function writeIn(folder: string, files: Record<string, string>): void {
+  for (const [name, text] of Object.entries(files)) {
+    mkdirSync(dirname(join(folder, name)), { recursive: true });
+    writeFileSync(join(folder, name), text);
+  }
+}
+
+withSystem("a hibernation keeps a library's submodule as it was", 1, async (system, workspace) => {
+  writeIn(workspace, {
+    'site-packages/tool/__init__.py': '',
+    'site-packages/tool/ids.py': COUNTER,
+  });
+  const { id, client } = await system.notebook();
+  await client.run(
+    "import os, sys; sys.path.append(os.path.abspath('site-packages')); import tool",
+  );
+  await client.run('from tool.ids import new; new(); new()');
+  assert.is((await system.nbos(['sleep', id])).stderr, '');
+  assert.match((await client.run('print(new())')).text, /^3$/m);
+});
+
+testWithPart(
+  test,
+  missingKernel,
+  'a failed probe keeps the process, and a crash stops',
+  async () => {
+    const home = mkdtempSync(join(tmpdir(), 'nbos-later-python-'));
+    writeIn(home, { 'profile_default/startup/later.py': UNKNOWN_IMPORT_LOCK });
+    const words = [...NO_POOL, '--hosts', '1', ...LONG_HOST_TIMEOUT];
+    const system = await System.up(words, undefined, ['env', `IPYTHONDIR=${home}`]);
+    try {
+      const { id, client } = await system.notebook();
+      const cause = /NotebookOS cannot follow imports on Python 3\./;
+      await client.run('kept = 7');
+      assert.match((await system.nbos(['sleep', id])).stderr, cause);
+      await crash(system, id);
+      const { reply } = await client.run('print(kept)');
+      assert.is(reply['ename'], 'StateChanged');
+      assert.match(String(reply['evalue']), cause);
+      assert.match((await client.run('print(kept)')).text, /^7$/m);
+    } finally {
+      await system.stop();
+      rmSync(home, { recursive: true, force: true });
+    }
+  },
+);
 
 withSystem('exit handlers run only when the user ends the kernel', 3, async (system, workspace) => {
   const scratch = `import atexit, os

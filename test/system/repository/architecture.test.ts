@@ -136,6 +136,7 @@ const MAY_DISCARD = {
     'card_of copies_on_write data_of_member find_witness joins load_or_break look made_again ' +
     'part_of_package shape_of handle_park',
   'the object has no such part': 'ask_psutil attributes_of module_names namespace_of take',
+  'it keeps the process': 'run_probes',
   'a value that needs the module reports it': 'give import_named import_now',
   'no value depends on it':
     'do_execute bytes_beside cached_bytes empty_caches empty_caches end_on_cards ' +

@@ -15,7 +15,7 @@ from ..wire import make_thread
 NO_FINALIZER = type(None)
 SERVICE_PROCESSES.update(
     (b'multiprocessing.resource_tracker', b'multiprocessing.forkserver', b'semaphore_tracker'))
-ends_when(lambda pipe: pipe.closed, 'multiprocessing.connection._ConnectionBase')
+ends_when(lambda pipe: pipe.closed, 'multiprocessing.connection.Connection')
 ends_when(lambda queue: queue._closed, 'multiprocessing.queues.Queue')
 ends_when(lambda pool: pool._shutdown_thread and not pool._pending_work_items,
           'concurrent.futures.process.ProcessPoolExecutor')

@@ -19,6 +19,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from ..kernel import HELPER
+from ..lazy_imports import LAZY_IMPORT, read_lazy_import
 from ..naming import is_users_module, loaded, module_names, type_name
 from ..wire import Placeholder
 from .cpu_torch import (
@@ -174,6 +175,8 @@ class Walk:
             self.visit_builtin(value)
         elif cls in DESCRIPTORS:
             self.require_known(type_name(value.__objclass__, '__module__'), value.__name__)
+        elif cls is LAZY_IMPORT:
+            self.add_import(read_lazy_import(value).path())
         elif cls is Placeholder:
             self.refuse('a value that is not loaded')
         elif cls not in SCALARS:

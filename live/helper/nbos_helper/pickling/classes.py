@@ -61,7 +61,7 @@ def reduce_member(pickler: Any, member: Any) -> Any:
     # A class that cannot be saved is refused with its members.
     if not is_importable(cls) and reduce_class(pickler, cls)[0] is Placeholder:
         return NotImplemented
-    if cls._member_map_.get(member._name_) is member:
+    if cls.__members__.get(member._name_) is member:
         return operator.getitem, (cls, member._name_)
     flags = [each for each in cls if each & member == each] if isinstance(member, enum.Flag) else []
     if flags and functools.reduce(operator.or_, flags) == member:
@@ -142,7 +142,7 @@ def attributes_of(cls):
     for name, value in vars(cls).items():
         if name in NOT_ATTRIBUTES or name in slots:
             continue
-        if is_enum and (name in ENUM_INTERNALS or name in cls._member_map_):
+        if is_enum and (name in ENUM_INTERNALS or name in cls.__members__):
             continue
         attributes[name] = value
     if '__doc__' in attributes:
@@ -156,7 +156,7 @@ def attributes_of(cls):
         virtual.sort(key=lambda each: each.__qualname__)
     members = None
     if is_enum:
-        members = {name: dict(vars(member)) for name, member in cls._member_map_.items()}
+        members = {name: dict(vars(member)) for name, member in cls.__members__.items()}
         for state in members.values():
             state.pop('__objclass__', None)
     return (attributes, sorted(abstract) if abstract else (), virtual, members)

@@ -4,9 +4,11 @@ import gc
 import linecache
 import sys
 import types
+from typing import Any
 
 from .ended import has_ended
 from .idle_parts import made_again
+from ..lazy_imports import read_lazy_import
 from ..library_tables import namespace_of
 from ..naming import (
     is_importable, is_listed_module, is_made_by_hand, is_of_notebook, is_replaced, share_freely,
@@ -14,7 +16,8 @@ from ..naming import (
 from .refused import OWN, is_closed_file, refusal_of, stream_name
 from ..wire import (
     ORIGINALS, ModuleSpace, import_named, list_module, load_code, make_cell, make_function,
-    original_function, set_cell, set_class_cell, set_function, the_shell, user_module,
+    make_lazy_import, original_function, set_cell, set_class_cell, set_function, the_shell,
+    user_module,
 )
 from ..wire.code import dump_code
 
@@ -191,6 +194,11 @@ def reduce_module(pickler, module):
     left_out = ('__builtins__', '__loader__', '__spec__')
     state = {key: value for key, value in vars(module).items() if key not in left_out}
     return list_module if is_listed else types.ModuleType, (name,), state
+
+
+def reduce_lazy_import(pickler: Any, lazy: object) -> tuple:
+    pickler.run.frozen.add(id(lazy))
+    return make_lazy_import, tuple(read_lazy_import(lazy))
 
 
 class Submodules:

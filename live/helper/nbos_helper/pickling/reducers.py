@@ -3,7 +3,6 @@
 import array
 import copyreg
 import enum
-import functools
 import re
 import types
 import weakref
@@ -17,8 +16,8 @@ from .classes import reduce_class, reduce_class_content, reduce_member
 from .ended import unless_ended
 from .errors import reduce_error
 from .functions import (
-    reduce_builtin, reduce_cell, reduce_code, reduce_function, reduce_method, reduce_module,
-    reduce_module_space, reduce_shell,
+    reduce_builtin, reduce_cell, reduce_code, reduce_function, reduce_lazy_import, reduce_method,
+    reduce_module, reduce_module_space, reduce_shell,
 )
 from .made_again import (
     delegates, is_made_bare, is_prepared_on_call, reduce_bare, reduce_csv_reader, reduce_csv_writer,
@@ -37,12 +36,13 @@ from .side_effects import reduce_registered
 from .tensors import StorageMemory, reduce_storage_memory, reduce_tensor
 from .whole import pickles_itself, reduce_whole, reduce_whole_bare
 from .values import (
-    reduce_array_module, reduce_bare_object, reduce_cached_property, reduce_environment,
-    reduce_generator, reduce_log_handler, reduce_memoryview, reduce_new_type, reduce_property,
-    reduce_proxy, reduce_sentinel, reduce_type_alias, reduce_type_variable, reduce_view,
-    reduce_weak_container, reduce_weak_proxy, reduce_weakref, reduce_wrapped,
+    reduce_array_module, reduce_bare_object, reduce_cached_property, reduce_dataclass_marker,
+    reduce_environment, reduce_generator, reduce_log_handler, reduce_memoryview, reduce_new_type,
+    reduce_property, reduce_proxy, reduce_sentinel, reduce_type_alias, reduce_type_variable,
+    reduce_view, reduce_weak_container, reduce_weak_proxy, reduce_weakref, reduce_wrapped,
 )
 from ..wire import ClassContent, ModuleSpace, Placeholder
+from ..wire.caches import CACHED_FUNCTION
 
 KERAS_BASE = 'keras.src.saving.keras_saveable.KerasSaveable'
 
@@ -108,7 +108,7 @@ HANDLERS = {
     types.ModuleType: reduce_module,
     ModuleSpace: reduce_module_space,
     types.MappingProxyType: reduce_proxy,
-    functools._lru_cache_wrapper: reduce_lru_cache,
+    CACHED_FUNCTION: reduce_lru_cache,
     type({}.keys()): reduce_view,
     type({}.values()): reduce_view,
     type({}.items()): reduce_view,
@@ -128,6 +128,8 @@ HANDLERS = {
 REDUCERS.update({
     'builtins.BaseException': reduce_error,
     'builtins.module': reduce_module,
+    'builtins.lazy_import': reduce_lazy_import,
+    'builtins.sentinel': reduce_sentinel,
     'builtins.PyCapsule': reduce_bare_object,
     'functools.cached_property': reduce_cached_property,
     'weakref.ReferenceType': reduce_weakref,
@@ -139,10 +141,10 @@ REDUCERS.update({
     'typing.NewType': reduce_new_type,
     'logging.Handler': reduce_log_handler,
     'logging.Logger': share_freely,
-    'dataclasses._MISSING_TYPE': reduce_sentinel,
-    'dataclasses._FIELD_BASE': reduce_sentinel,
-    'dataclasses._KW_ONLY_TYPE': reduce_sentinel,
-    'dataclasses._HAS_DEFAULT_FACTORY_CLASS': reduce_sentinel,
+    'dataclasses._MISSING_TYPE': reduce_dataclass_marker,
+    'dataclasses._FIELD_BASE': reduce_dataclass_marker,
+    'dataclasses._KW_ONLY_TYPE': reduce_dataclass_marker,
+    'dataclasses._HAS_DEFAULT_FACTORY_CLASS': reduce_dataclass_marker,
     'os._Environ': reduce_environment,
     'IPython.core.interactiveshell.InteractiveShell': reduce_shell,
     'datetime.date': share_freely,

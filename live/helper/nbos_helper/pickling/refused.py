@@ -78,7 +78,7 @@ REFUSED = {
     'multiprocessing.process.BaseProcess': 'child process',
     'multiprocessing.pool.Pool': 'process pool',
     'multiprocessing.queues.Queue': 'queue between processes',
-    'multiprocessing.connection._ConnectionBase': 'pipe',
+    'multiprocessing.connection.Connection': 'pipe',
     full_name(contextvars.ContextVar): 'context variable',
     full_name(contextvars.Context): 'context',
     full_name(contextvars.Token): 'context token',

@@ -131,10 +131,14 @@ def written_database(reduction: tuple) -> str:
     return arguments[0] if connect is connect_again else ''
 
 
+def has_rows_left(cursor: Any) -> bool:
+    """From Python 3.11 on, a cursor lets go of its statement when it has no rows left."""
+    return any(type(each).__name__ == 'Statement' for each in gc.get_referents(cursor))
+
+
 def cursor_again(cursor: Any) -> 'tuple | None':
-    """A cursor of SQLite lets go of its statement when it has no rows left."""
     is_plain = full_name(type(cursor)) == 'sqlite3.Cursor' and sys.version_info >= (3, 11)
-    if not is_plain or any(type(each).__name__ == 'Statement' for each in gc.get_referents(cursor)):
+    if not is_plain or has_rows_left(cursor):
         return None
     if database_again(cursor.connection) is None:
         return None

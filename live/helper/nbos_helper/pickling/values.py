@@ -1,6 +1,7 @@
 """How other objects of the standard library are taken apart."""
 
 import array
+import builtins
 import datetime
 import functools
 import gc
@@ -14,17 +15,18 @@ from typing import Any
 
 from ..class_making import BY_NAME_ONLY
 from ..buffers.memory import OUT_OF_BAND_BYTES
-from ..library_tables import LIBRARIES
-from ..naming import share_freely
+from ..library_tables import LIBRARIES, namespace_of
+from ..naming import is_made_by_hand, share_freely
 from ..wire import (
     Placeholder, dataclass_sentinel, fill_weak_container, library_object, made_once, make_alias,
-    make_array, make_cached_property, make_log_handler, make_weak_container, make_weakref,
-    set_alias, set_log_handler, the_environment, view_of,
+    make_array, make_cached_property, make_log_handler, make_sentinel, make_weak_container,
+    make_weakref, set_alias, set_log_handler, the_environment, view_of,
 )
 from .ended import made_and_closed
 from .whole import pickles_itself, reduce_whole
 
 CAPSULE = type(datetime.datetime_CAPI)
+SENTINEL = getattr(builtins, 'sentinel', None)
 GLOBAL_GENERATORS = (('random', '_inst'), ('numpy.random.mtrand', '_rand'))
 
 
@@ -100,16 +102,10 @@ def reduce_type_variable(pickler, variable):
         return share_freely(pickler, variable)
     pickler.run.frozen.add(id(variable))
     kind = type(variable)
-    options = {}
-    if kind is typing.TypeVar:
-        for name in ('covariant', 'contravariant'):
-            options[name] = getattr(variable, f'__{name}__')
-        if getattr(variable, '__infer_variance__', False):
-            options['infer_variance'] = True
-        if getattr(variable, 'has_default', bool)():
-            options['default'] = variable.__default__
-        if variable.__bound__ is not None:
-            options['bound'] = variable.__bound__
+    options = {name: value for name in ('covariant', 'contravariant', 'infer_variance', 'bound')
+               if (value := getattr(variable, f'__{name}__', None)) not in (None, False)}
+    if getattr(variable, 'has_default', bool)():
+        options['default'] = variable.__default__
     arguments = (variable.__name__, *getattr(variable, '__constraints__', ()))
     return made_once, (key_of_once(pickler.run.registry, variable), kind, arguments, options)
 
@@ -119,12 +115,16 @@ def reduce_type_alias(pickler: typing.Any, alias: typing.Any) -> typing.Any:
     if alias.__module__ not in BY_NAME_ONLY and is_named(alias):
         return share_freely(pickler, alias)
     pickler.run.frozen.add(id(alias))
+    made = (alias.__name__, alias.__type_params__, alias.__module__)
+    return make_alias, made, parts_of_alias(alias), None, None, set_alias
+
+
+def parts_of_alias(alias: Any) -> tuple:
+    """The function that computes the alias's value, or None, and then the value if it is known."""
     known = (type(alias), alias.__name__, alias.__type_params__, alias.__module__)
     held = [each for each in gc.get_referents(alias) if not any(each is part for part in known)]
     is_lazy = bool(held) and type(held[0]) is types.FunctionType
-    state = tuple(held) if is_lazy else (None, alias.__value__)
-    made = (alias.__name__, alias.__type_params__, alias.__module__)
-    return make_alias, made, state, None, None, set_alias
+    return tuple(held) if is_lazy else (None, alias.__value__)
 
 
 def reduce_new_type(pickler, value):
@@ -160,7 +160,7 @@ def reduce_log_handler(pickler, handler):
     return make_log_handler, (type(handler),), state, None, None, set_log_handler
 
 
-def reduce_sentinel(pickler, obj):
+def reduce_dataclass_marker(pickler, obj):
     """Objects of dataclasses that are compared by identity."""
     import dataclasses
 
@@ -173,11 +173,12 @@ def reduce_sentinel(pickler, obj):
 
 @functools.lru_cache(maxsize=1)
 def library_sentinels(module_count: int) -> dict:
-    """id → (module, name) of each bare `object()` or capsule in a library's global variables."""
+    """id → (module, name) of each bare `object()`, capsule or sentinel among a library's globals.
+    """
     return {id(value): (table.address[0], name) for table in list(LIBRARIES.tables.values())
             if len(table.address) == 1
             for name, value in table.at_import.items()
-            if type(value) is object or type(value) is CAPSULE}
+            if type(value) is object or type(value) is CAPSULE or type(value) is SENTINEL}
 
 
 def reduce_bare_object(pickler: typing.Any, obj: object) -> typing.Any:
@@ -187,6 +188,20 @@ def reduce_bare_object(pickler: typing.Any, obj: object) -> typing.Any:
         return NotImplemented
     pickler.run.frozen.add(id(obj))
     return library_object, place
+
+
+def reduce_sentinel(pickler: Any, value: Any) -> Any:
+    """One that no import leads to is copied, and joins the variables that hold it."""
+    found = sys.modules.get(value.__module__) if value.__module__ not in BY_NAME_ONLY else None
+    is_findable = found is not None and not is_made_by_hand(found)
+    for part in value.__name__.split('.'):
+        found = namespace_of(found).get(part)
+    if is_findable and found is value:
+        return share_freely(pickler, value)
+    reduced = reduce_bare_object(pickler, value)
+    if reduced is not NotImplemented:
+        return reduced
+    return make_sentinel, (value.__name__, value.__module__, repr(value))
 
 
 def reduce_environment(pickler, obj):

@@ -10,6 +10,7 @@ import types
 from collections import OrderedDict
 from typing import Any
 
+from ..lazy_imports import has_resolved_to
 from ..library_tables import (
     CACHE_NAME, LIBRARIES, MOST_ENTRIES, SETTINGS_NAME, SHARED_STATE, Table, namespace_of,
 )
@@ -67,6 +68,8 @@ def changes_of(table: Table) -> tuple:
         if (type(key) in (str, int) or issubclass(type(key), type))
         and (before.get(key, Absent) is not value or table.by_imports.get(key, value) is not value)
         and (type(key) is not str or key[:2] != '__' or is_users(value))
+        # A lazily imported setting keeps this value when its source changes, so it is saved.
+        and (not has_resolved_to(before.get(key), value) or is_setting(value))
     }
     if not table.is_namespace and ('hook' in name.lower() or name.endswith(SHARED_STATE)):
         return {}, changed

@@ -14,9 +14,11 @@ import types
 from importlib.machinery import EXTENSION_SUFFIXES
 from typing import Any
 
+from ..lazy_imports import has_resolved_to
 from ..library_tables import LIBRARIES, SIZED, Table, items_of, namespace_of
 from ..naming import full_name, module_names
 from ..wire import Absent
+from ..wire.caches import CACHED_FUNCTION
 from .libraries import Changes
 from .own_modules import OwnValues, variable_name
 from .untested import MOST_DEPTH, Untested, modules_of, untested_packages
@@ -26,7 +28,6 @@ ADVANCING = frozenset((
     'itertools.count', 'itertools.cycle', 'random.Random', 'numpy.random.mtrand.RandomState',
     'numpy.random._generator.Generator',
 ))
-CACHED_FUNCTION = 'functools._lru_cache_wrapper'
 
 
 class LibraryState:
@@ -71,7 +72,8 @@ def unsaved_entry(table: Table) -> object:
     for key, value in entries.items():
         if key in saved or str(key)[:2] == '__' or issubclass(type(value), types.ModuleType):
             continue
-        is_rebound = table.by_imports.get(key, table.at_import.get(key, Absent)) is not value
+        first = table.by_imports.get(key, table.at_import.get(key, Absent))
+        is_rebound = first is not value and not has_resolved_to(first, value)
         is_altered = key in table.held and not is_rebound and differs(table.held[key], value)
         if is_rebound or is_altered or can_hide_state(value, table.address[0]):
             return key
@@ -86,7 +88,7 @@ def differs(before: tuple[int, list], container: Any) -> bool:
 def can_hide_state(value: Any, module: str) -> bool:
     """Whether the value may have changed inside, where no table shows it."""
     cls = type(value)
-    if full_name(cls) == CACHED_FUNCTION:
+    if cls is CACHED_FUNCTION:
         return value.cache_info().currsize > 0
     if cls is types.FunctionType:
         return is_of_package(value, module) and has_changing_closure(value)

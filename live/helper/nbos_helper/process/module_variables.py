@@ -20,6 +20,7 @@ import zlib
 from collections.abc import Callable, Iterator
 from typing import Any
 
+from ..lazy_imports import LAZY_IMPORT
 from ..library_tables import LIBRARIES, namespace_of
 from ..namespace.salvage import can_change
 from ..naming import (
@@ -28,6 +29,7 @@ from ..naming import (
 )
 from ..pickling.caches import is_data
 from ..pickling.made_again import Plain
+from ..wire.caches import CACHED_FUNCTION
 from .ambient import START
 from .module_holders import (
     MAX_LAYERS, STATE, Text, cache_of, computed_defaults, dispatcher_of, enclosed_by, state_of,
@@ -44,7 +46,6 @@ ESSENTIAL_CLASSES = frozenset(('sqlite3.Connection',))
 ALIKE = frozenset(
     'typing typing_extensions enum types.GenericAlias types.UnionType re.Pattern logging.Logger'
     ' _thread.lock _thread.RLock ctypes.CDLL'.split())
-CACHED_FUNCTION = type(functools.cache(id))
 GENERIC_METHOD = functools.singledispatchmethod
 # In a portable expression: the attributes after the import, and whether a call follows them.
 ATTRIBUTES = re.compile(r'import_module\([^)]*\)\.([\w.]+)(\(?)')
@@ -321,8 +322,10 @@ def is_marker(value: object) -> bool:
 
 
 def is_code(value: object) -> bool:
-    """Includes what a library's decorator has made of a function."""
+    """Includes what a library's decorator has made of a function, and a lazy import."""
     cls = type(value)
+    if cls is LAZY_IMPORT:
+        return True
     if cls in METHODS or cls is functools.partial:
         return cls is types.BuiltinMethodType and isinstance(
             getattr(value, '__self__', None), (types.ModuleType, type, type(None)))

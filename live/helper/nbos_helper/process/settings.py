@@ -1,9 +1,9 @@
 """Ambient adapters: random generators, settings of the standard library, of IPython."""
 
 import _csv
-import _socket
 import logging
 import os
+import socket
 import sys
 import warnings
 
@@ -112,7 +112,7 @@ class NativeLimits:
     ACCESSORS: dict = {
         'recursion': (sys.getrecursionlimit, sys.setrecursionlimit),
         'csv-field': (_csv.field_size_limit, _csv.field_size_limit),
-        'socket-timeout': (_socket.getdefaulttimeout, _socket.setdefaulttimeout),
+        'socket-timeout': (socket.getdefaulttimeout, socket.setdefaulttimeout),
     }
     if hasattr(sys, 'get_int_max_str_digits'):
         ACCESSORS['int-digits'] = (sys.get_int_max_str_digits, sys.set_int_max_str_digits)

@@ -16,9 +16,10 @@ from typing import Any
 
 from ..cell_names import READ_CHARACTERS, no_syntax_warnings
 from ..kernel import HELPER
+from ..lazy_imports import LAZY_IMPORT, read_lazy_import
 from ..library_tables import namespace_of
 from ..namespace.units import is_output
-from ..naming import class_name, is_of_package, is_users_module, type_name
+from ..naming import class_name, full_name, is_of_package, is_users_module, type_name
 from ..support import ABSENT, adapter
 from ..tested_libraries import TESTED
 from .ambient import AMBIENT
@@ -143,6 +144,8 @@ def find_untested(units: list[dict]) -> None:
         if name not in Untested.searched:
             Untested.searched.add(name)
             values += namespace_of(module).values()
+    Untested.expected |= untested_packages(
+        read_lazy_import(each).module for each in values if type(each) is LAZY_IMPORT)
     modules = {module for value in values for module in modules_of(value, MOST_DEPTH)}
     imported = {name for name in Untested.expected if name in sys.modules}
     Untested.expected -= imported
@@ -174,6 +177,8 @@ def items_of(value: Any, module: str) -> list:
         items = value
     elif issubclass(type(value), dict):
         items = dict.values(value)
+    elif full_name(type(value)) == 'builtins.frozendict':
+        items = value.values()
     else:
         items = namespace_of(value).values() if is_users_module(module) else ()
     return list(itertools.islice(items, MOST_ITEMS))

@@ -211,10 +211,14 @@ def pending_tasks():
         for task in asyncio.all_tasks(loop):
             if not is_own_frame(getattr(task.get_coro(), 'cr_frame', None)):
                 found.append('asyncio task %s is pending' % task.get_name())
-        for handle in getattr(loop, '_scheduled', ()):
+        for handle in timers_of(loop):
             if not handle.cancelled() and not is_own_callback(callback_of(handle)):
                 found.append('an asyncio timer is pending')
     return found
+
+
+def timers_of(loop: object) -> list:
+    return getattr(loop, '_scheduled', [])
 
 
 def callback_of(handle):

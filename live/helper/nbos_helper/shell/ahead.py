@@ -22,12 +22,18 @@ WORTH_MODULES = 20
 
 def tell_imports(code):
     """Only of installed packages: a file beside the notebook may be written by this very cell."""
-    if 'import' not in code or len(code) > READ_CHARACTERS:
+    if 'import' not in code or len(code) > READ_CHARACTERS or may_all_be_lazy(code):
         return
     names = [name for name in imports_of(code) if name not in sys.modules and is_installed(name)]
     Loaded.coming = names
     if names:
         tell_agent('nbos_saved', {'record': put_imports((*(Imports.take() or ()), *names))})
+
+
+def may_all_be_lazy(code: str) -> bool:
+    """Whether an import without the word `lazy` may be lazy too."""
+    return ('__lazy_modules__' in HELPER.shell.user_ns or '__lazy_modules__' in code
+            or 'set_lazy_imports' in code or getattr(sys, 'get_lazy_imports', str)() == 'all')
 
 
 def put_imports(names):
@@ -78,7 +84,7 @@ def is_of_package(module):
 
 
 def imports_of(code):
-    """Modules that statements of the cell import, but not those inside functions."""
+    """Modules that statements of the cell import, but not lazily or inside functions."""
     try:
         with no_syntax_warnings():
             waiting = list(ast.parse(HELPER.shell.transform_cell(code)).body)
@@ -86,6 +92,8 @@ def imports_of(code):
         return
     while waiting:
         node = waiting.pop(0)
+        if getattr(node, 'is_lazy', False):
+            continue
         if isinstance(node, ast.Import):
             yield from (each.name for each in node.names)
         elif isinstance(node, ast.ImportFrom) and node.level == 0:

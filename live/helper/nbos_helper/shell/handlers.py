@@ -44,6 +44,7 @@ from .magics import add_magics, code_without_hints
 from ..pickling.addresses import note_source
 from ..packages import search_user_site
 from .preloading import end_preloading, handle_preload
+from .probes import run_probes
 from .progress import load_progress
 from .publishing import close_outputs_last, keep_all_output, leave_out_huge_output
 from .records import TRACKER, add_record, apply_update, collect_record, cuda_facts, forget_captured
@@ -118,6 +119,7 @@ def handle_setup(content):
         mark_descendants(content.get('tree') or {})
         if content.get('isTemporary'):
             confine(os.path.join(HELPER.directory, 'spool'))
+        run_probes()
         remember_start()
         remember_before()
     return {

@@ -17,6 +17,7 @@ from ..process.world import listed
 from ..support import adapter
 
 LOST = 'lost with the old process: '
+UNCHECKED = 'the kernel has a new process, which may differ from the old one: %s.'
 # Kinds of pin whose loss the new process finds and words by itself.
 SELF_REPORTED = frozenset('graph opaque changed cache setting import'.split())
 MAX_TOLD = 50
@@ -94,10 +95,12 @@ def keep_untold() -> None:
     """Call before a capture, which would forget what the previous process has lost."""
     if not Losses.is_due:
         return
-    lost = [text for kind, text in Losses.inherited if kind not in SELF_REPORTED]
+    unchecked = [UNCHECKED % text for kind, text in Losses.inherited if kind == 'interpreter']
+    lost = [text for kind, text in Losses.inherited if kind not in (*SELF_REPORTED, 'interpreter')]
     Losses.inherited = []
     if Losses.accepted == 'all':
         return
+    add(unchecked, Cause(was_pinned=True))
     add([f'{LOST}{listed(lost, "; ")}.'] if lost else [], Cause(was_pinned=True))
     add(take_caveat_notes(with_waiting=True) + Problems.take_foreseen(), Cause(was_pinned=True))
     add(Problems.take_notes(), Cause(is_lasting=True))

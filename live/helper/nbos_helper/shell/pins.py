@@ -30,6 +30,7 @@ from ..process.untested import OPAQUE, Caveats, opaque_variables
 from ..process.world import Drift, listed
 from ..room import NO_DISK, NO_MEMORY
 from ..wire import Placeholder
+from .probes import FailedProbes
 
 NAMES_INNER_CLASS = re.compile(r"TypeError: cannot pickle '[^']*' object")
 MADE_ANEW = 'it cannot be saved, so the import of its module would make it anew'
@@ -94,6 +95,7 @@ def caveat_pins() -> list[Pin]:
     others = [*process_only_reasons(), *library_state_reasons(),
               *sorted(Problems.at_risk & Problems.others.keys())]
     return [
+        *([Pin('interpreter', '', FailedProbes.reason)] if FailedProbes.reason else []),
         *opaque[:MAX_CAVEATS],
         *(Pin('changed', '', reason) for reason in Drift.reasons),
         *(Pin('cache', name, CACHES) for name in OwnValues.caching[:MAX_CAVEATS]),

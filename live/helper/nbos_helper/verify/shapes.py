@@ -7,6 +7,7 @@ the hashes of blobs already protect their bytes.
 from __future__ import annotations
 
 import array
+import builtins
 import collections
 import contextlib
 import copyreg
@@ -282,6 +283,7 @@ READERS: dict[str, Callable[[Any], Shape]] = {
     'collections.OrderedDict': functools.partial(dict_shape, collections.OrderedDict),
     'collections.defaultdict': defaultdict_shape,
     'builtins.dict': functools.partial(dict_shape, dict),
+    'builtins.frozendict': lambda obj: dict_shape(vars(builtins)['frozendict'], obj),
     'builtins.set': functools.partial(set_shape, set),
     'builtins.frozenset': functools.partial(set_shape, frozenset),
     'builtins.str': lambda obj: Shape(scalar_text(str.__str__(obj))),
@@ -303,6 +305,8 @@ WHOLE_READERS: dict[str, Callable[[Any], Shape | None]] = {
     # A finished task is loaded as a future.
     '_asyncio.Future': lambda future: None,
     'builtins.module': lambda module: Shape(),
+    'builtins.lazy_import': lambda lazy: Shape(repr(lazy)),
+    'builtins.sentinel': lambda value: Shape(repr(value), {}, 'instance'),
     'random.Random': generator_reader(random.Random.getstate),
     'numpy.ndarray': array_shape,
     'numpy.random._generator.Generator': state_reader(lambda obj: obj.bit_generator.state),

@@ -33,7 +33,7 @@ from .libraries import (  # noqa: F401 Pickles look for them here.
     set_each_plain,
 )
 from .modules import (  # noqa: F401 Pickles look for them here.
-    ORIGINALS, ModuleSpace, list_module, original_function,
+    ORIGINALS, ModuleSpace, list_module, make_lazy_import, original_function,
 )
 from .idle import (  # noqa: F401 Pickles look for them here.
     connect_again, ended_future, idle_pool, make_context_variable, make_local, make_lock,
@@ -198,6 +198,12 @@ def dataclass_sentinel(name):
     import dataclasses
 
     return getattr(dataclasses, name)
+
+
+def make_sentinel(name: str, module: object, shown: str) -> object:
+    value = importlib.import_module('builtins').sentinel(name, repr=shown)
+    value.__module__ = module
+    return value
 
 
 def the_environment():

@@ -5,9 +5,12 @@ import functools
 from ..internals import fill_lru_cache
 from ..problems import note_uncached
 
+CACHED_FUNCTION = type(functools.cache(id))
+CACHE_INFO = type(functools.cache(id).cache_info())
+
 
 def make_remembering(function, most, is_typed):
-    return functools._lru_cache_wrapper(function, most, is_typed, functools._CacheInfo)
+    return CACHED_FUNCTION(function, most, is_typed, CACHE_INFO)
 
 
 def set_remembered(wrapper, state):

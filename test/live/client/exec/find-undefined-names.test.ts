@@ -27,6 +27,8 @@ const READS: Record<string, string> = {
   'match p:\n    case P(x=a) | [a, *b]: a, b': 'p P',
   '%time a = f()\nfiles = !ls x\n!echo y\n%cd z\na?\na, files': 'f',
   '%%time\na = b': 'b',
+  'lazy import a.b\nlazy from c import d\nlazy = a, d, sentinel, frozendict': '',
+  't"{a}" + rt\'{b}\' + "t" + \'a t\'': 'a b',
   '%%bash\necho x': '',
   'display(__name__, _, _3, None, True)': '',
 };
