@@ -20,12 +20,10 @@ const CAPTION =
 
 /** The figure of waiting against the arrival rate, or none if no trace was run at several rates. */
 export function arrivalRateFigures(rows: readonly ResultRow[]): Figure[] {
-  const settings = new Map<string, SeedGroup[]>();
-  for (const group of groupAcrossSeeds(rows)) {
+  const settings = Map.groupBy(groupAcrossSeeds(rows), (group) => {
     const trace = labelWithoutRate(group.rows[0]!.trace);
-    const setting = [trace, group.cluster, group.options].filter(Boolean).join(', ');
-    settings.set(setting, [...(settings.get(setting) ?? []), group]);
-  }
+    return [trace, group.cluster, group.options].filter(Boolean).join(', ');
+  });
   const swept = [...settings].filter(([, groups]) => new Set(groups.map(rateOf)).size > 1);
   if (swept.length === 0) return [];
   const panels = swept.flatMap(([setting, groups]) =>

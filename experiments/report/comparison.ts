@@ -49,13 +49,7 @@ function settingKey({ matrix, trace, cluster, options }: ResultRow): string {
 }
 
 function grouped<T>(members: readonly T[], keyOf: (member: T) => string): T[][] {
-  const groups = new Map<string, T[]>();
-  for (const member of members) {
-    const group = groups.get(keyOf(member));
-    if (group) group.push(member);
-    else groups.set(keyOf(member), [member]);
-  }
-  return [...groups.values()];
+  return [...Map.groupBy(members, keyOf).values()];
 }
 
 /** Given a run, returns the summary of the matching run of the baseline policy, if there is one. */

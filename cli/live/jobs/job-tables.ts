@@ -109,7 +109,7 @@ export function jobReasonLines(jobs: readonly JobStatus[]): string[] {
   if (ended.length > lines.length) lines.push('"nbos jobs ID" says why any other job ended.');
   const idsByReason = new Map<string, string[]>();
   for (const { id, reason, endedAt } of explained)
-    if (endedAt === null) idsByReason.set(reason, [...(idsByReason.get(reason) ?? []), id]);
+    if (endedAt === null) idsByReason.getOrInsert(reason, []).push(id);
   for (const [reason, [first, ...more]] of idsByReason)
     lines.push(`${first}${more.length > 0 ? ` and ${more.length} more` : ''}: ${reason}`);
   return lines;

@@ -142,8 +142,7 @@ export function uninstallKernelspec(given: ParsedArguments): Promise<void> {
 /** `nbos kernelspec run FILE`: relays a connection file's sockets to a kernel of the gateway. */
 export async function runKernelspecRelay(given: ParsedArguments): Promise<void> {
   const onNote = (text: string): void => printNote(given, `nbos: ${text}`);
-  let resolveEnd: (ending: RelayExitReason) => void;
-  const end = new Promise<RelayExitReason>((resolve) => (resolveEnd = resolve));
+  const { promise: end, resolve: resolveEnd } = Promise.withResolvers<RelayExitReason>();
   const file = requireString(given, 'file');
   const relay = new KernelRelay(readConnectionFile(file), {
     onNote,

@@ -316,9 +316,7 @@ export class BlobFiles {
   }
 
   #forKernel(kernel: string): Map<string, Known> {
-    const found = this.#kernels.get(kernel) ?? new Map<string, Known>();
-    this.#kernels.set(kernel, found);
-    return found;
+    return this.#kernels.getOrInsert(kernel, new Map());
   }
 }
 

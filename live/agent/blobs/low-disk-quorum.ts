@@ -2,30 +2,26 @@
 export class LowDiskQuorumPolicy {
   readonly #dispensable: number;
   readonly #doubted = new Set<string>();
-  readonly #isNeeded: Promise<boolean>;
-  #decide!: (isNeeded: boolean) => void;
+  readonly #isNeeded = Promise.withResolvers<boolean>();
 
   /** `dispensable`: the number of hosts that the quorum can do without. */
   constructor(dispensable: number) {
     this.#dispensable = dispensable;
-    this.#isNeeded = new Promise((resolve) => {
-      this.#decide = resolve;
-    });
   }
 
   /** Call when the quorum has all blobs. */
   met(): void {
-    this.#decide(false);
+    this.#isNeeded.resolve(false);
   }
 
   /** Call when a copy to the host has failed, even if it is tried again. */
   doubt(host: string): void {
-    if (this.#doubted.add(host).size > this.#dispensable) this.#decide(true);
+    if (this.#doubted.add(host).size > this.#dispensable) this.#isNeeded.resolve(true);
   }
 
   /** Resolves true if the quorum may fail without this host, and false once it is met. */
   includes(host: string): Promise<boolean> {
     this.doubt(host);
-    return this.#isNeeded;
+    return this.#isNeeded.promise;
   }
 }

@@ -48,9 +48,7 @@ function hostOf(address: string): string {
  * within one label of the host name, the ports are equal, and the key's path begins the image's.
  */
 function covers(key: string, image: string): boolean {
-  const pattern = hostOf(key)
-    .replace(/[^\w*]/g, '\\$&')
-    .replaceAll('*', '[^.:]*');
+  const pattern = hostOf(key).split('*').map(RegExp.escape).join('[^.:]*');
   const path = image.replace(REGISTRY, '');
   return new RegExp(`^${pattern}$`).test(registryOf(image)) && path.startsWith(pathOf(key));
 }

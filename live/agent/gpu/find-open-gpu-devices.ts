@@ -44,7 +44,7 @@ export async function processTreesOf(
     const text = await readFile(join(proc, name, 'stat'), 'utf8').catch(() => '');
     // The program name, in parentheses, may itself contain spaces and parentheses.
     const parent = Number(text.slice(text.lastIndexOf(')') + 2).split(' ')[1]);
-    if (parent > 0) children.set(parent, [...(children.get(parent) ?? []), Number(name)]);
+    if (parent > 0) children.getOrInsert(parent, []).push(Number(name));
   }
   return new Map(
     roots.map((root) => {

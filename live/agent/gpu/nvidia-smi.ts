@@ -133,7 +133,7 @@ export async function gpuUuidsByPid(
   for (const line of splitSmiLines(answer ?? '')) {
     const [pid, uuid] = line.split(',').map((field) => field.trim());
     if (!/^\d+$/.test(pid ?? '') || uuid === undefined) continue;
-    users.set(Number(pid), [...(users.get(Number(pid)) ?? []), uuid]);
+    users.getOrInsert(Number(pid), []).push(uuid);
   }
   return users;
 }

@@ -589,8 +589,7 @@ export class HostReplicas {
    * Queues a start or stop. A start rejects if a later request stops it or starts another member.
    */
   #asTold(kernel: string, asked: Asked, work: () => Promise<void>): Promise<void> {
-    const all = this.#asked.get(kernel) ?? [];
-    this.#asked.set(kernel, all);
+    const all = this.#asked.getOrInsert(kernel, []);
     all.push(asked);
     return this.#work.run(kernel, async () => {
       all.shift();

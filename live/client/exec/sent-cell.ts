@@ -70,11 +70,8 @@ export class SentCell {
     { code, cellId, isFromFile }: CellToSend,
     leaving: Promise<unknown>,
   ): Promise<SentCellOutcome> {
-    let onLost: (error: NbosError) => void = () => undefined;
-    const ended = new Promise<SentCellOutcome>((resolve, reject) => {
-      this.#finish = resolve;
-      onLost = reject;
-    });
+    const { promise: ended, resolve, reject: onLost } = Promise.withResolvers<SentCellOutcome>();
+    this.#finish = resolve;
     // A refused connection rejects `attach` too, which reports the error.
     ended.catch(() => undefined);
     const kernel = await RemoteKernel.attach(this.#client, this.#kernel, {

@@ -48,7 +48,7 @@ export function createRedactor(secrets: readonly string[]): (text: string) => st
   const words = secrets
     .filter(Boolean)
     .sort((a, b) => b.length - a.length)
-    .map((word) => word.replaceAll(/[$()*+.?[\\\]^{|}]/g, '\\$&'));
+    .map((word) => RegExp.escape(word));
   const named = new RegExp(`(?<![a-zA-Z0-9])(${words.join('|') || '(?!)'})(?![a-zA-Z0-9])`, 'g');
   const uuids = new Map<string, string>();
   return (text) =>

@@ -69,8 +69,7 @@ export class SecretNameHistory {
     );
     if (gone.length === 0) return [];
     const { hasSlept } = kernel.notices;
-    const told = this.#told.get(kernel) ?? new Set<string>();
-    this.#told.set(kernel, told);
+    const told = this.#told.getOrInsert(kernel, new Set());
     const untold = gone.filter(({ name, goneAt }) => {
       const key = `${name} ${goneAt}`;
       const isTold = told.has(`${key} true`) || told.has(`${key} ${hasSlept}`);

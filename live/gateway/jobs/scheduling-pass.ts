@@ -44,8 +44,7 @@ export class JobSchedulingPass {
       .sort((a, b) => a.wait!.since - b.wait!.since);
     if (longest !== undefined) this.#room.reserve(longest);
     for (const job of jobs) {
-      const own = this.#byUser.get(job.record.user.id) ?? [];
-      this.#byUser.set(job.record.user.id, own);
+      const own = this.#byUser.getOrInsert(job.record.user.id, []);
       own.push(job);
     }
   }
@@ -77,8 +76,7 @@ export class JobSchedulingPass {
         ? [failing.includes(environment) && environment]
         : [gpus, cpus, memoryMb, kind, environment];
       const key = [background, job.record.gpuType, ...likeness].join('\0');
-      const ahead = lines.get(key) ?? [];
-      lines.set(key, ahead);
+      const ahead = lines.getOrInsert(key, []);
       const { phase, place } = job.machine;
       if (phase.kind !== 'queued') {
         // Kernels that start together become ready in any order.

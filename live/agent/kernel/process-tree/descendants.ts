@@ -44,7 +44,7 @@ function scanChildren(): (pid: number) => number[] {
     const line = tryOrDefault(() => readFileSync(`/proc/${name}/stat`, 'utf8'), '');
     // The program name, in parentheses, may itself contain spaces and parentheses.
     const parent = Number(line.slice(line.lastIndexOf(')') + 2).split(' ')[1]);
-    children.set(parent, [...(children.get(parent) ?? []), Number(name)]);
+    children.getOrInsert(parent, []).push(Number(name));
   }
   return (pid) => children.get(pid) ?? [];
 }

@@ -373,8 +373,7 @@ export class MessageDelivery {
       this.#end(kernel, waiter);
       return;
     }
-    const waiters = this.#waiters.get(kernel) ?? [];
-    this.#waiters.set(kernel, waiters);
+    const waiters = this.#waiters.getOrInsert(kernel, []);
     waiters.push(waiter);
     // Missing outputs usually arrive just after the cell's end, so delay the resend request.
     waiter.timer = setTimeout(() => this.#ask(kernel, waiter), RESEND_AFTER_MS);

@@ -98,14 +98,8 @@ export class CommandProvisioner implements CloudProvider {
     const hidden = (line: string): string => (invitation ? line.replaceAll(invitation, '…') : line);
     for (const stream of [child.stdout, child.stderr])
       report(stream, (line) => log.info({ host, word }, hidden(line).slice(0, LINE_LENGTH)));
-    // Not AbortSignal.timeout: inside AbortSignal.any, it can be garbage collected before it fires.
-    const timeout = new AbortController();
-    const timer = setTimeout(
-      () => timeout.abort(),
-      word === 'up' ? runMs : Math.min(runMs, MAX_DOWN_MS),
-    );
-    const how = await endOf(child, AbortSignal.any([signal, timeout.signal]));
-    clearTimeout(timer);
+    const timeout = AbortSignal.timeout(word === 'up' ? runMs : Math.min(runMs, MAX_DOWN_MS));
+    const how = await endOf(child, AbortSignal.any([signal, timeout]));
     if (how === 'exit 0') return;
     const late = how === 'late' ? `timed out and was killed` : `ended: ${how}`;
     throw new NbosError('provision-failed', `${what} ${late}`, 'Its output is in the log.');

@@ -183,11 +183,8 @@ export class ProvisioningController {
     if (!hosts.isWanted(number)) return;
     if (this.#failures > 0)
       await sleep(backoffMs(firstMs, this.#failures - 1, mostBackoffMs), undefined, closing);
-    // Not AbortSignal.timeout: inside AbortSignal.any, it can be garbage collected before it fires.
-    const timeout = new AbortController();
-    const timer = setTimeout(() => timeout.abort(), provisionMs).unref();
-    const signal = AbortSignal.any([closing.signal, timeout.signal]);
-    await this.#fill(number, provisioner, signal).finally(() => clearTimeout(timer));
+    const signal = AbortSignal.any([closing.signal, AbortSignal.timeout(provisionMs)]);
+    await this.#fill(number, provisioner, signal);
     this.#failures = 0;
   }
 

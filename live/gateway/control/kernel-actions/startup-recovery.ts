@@ -116,8 +116,7 @@ export class StartupRecovery {
     if (notice.t !== 'applied' && notice.t !== 'yielded') return;
     const { kernel } = notice;
     if (this.#done && !this.#awaited.has(kernel)) return;
-    const kept = this.#kept.get(kernel) ?? [];
-    this.#kept.set(kernel, kept);
+    const kept = this.#kept.getOrInsert(kernel, []);
     if (kept.length < MAX_KEPT) kept.push({ host, notice });
   }
 
@@ -211,8 +210,7 @@ export class StartupRecovery {
   }
 
   #await(host: string, report: KernelReport): KernelReportsByHost {
-    const reports = this.#awaited.get(report.kernel) ?? new Map<string, KernelReport>();
-    this.#awaited.set(report.kernel, reports);
+    const reports = this.#awaited.getOrInsert(report.kernel, new Map());
     return reports.set(host, report);
   }
 
