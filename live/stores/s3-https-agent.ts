@@ -58,8 +58,8 @@ export function matchesNoProxy(list: string, host: string, port: number): boolea
 }
 
 /**
- * Opens its TLS connections through a proxy's CONNECT method. The package https-proxy-agent waits
- * for the proxy without a timeout, and passes a proxy's refusal on as the store's own answer.
+ * Opens its TLS connections through a proxy's CONNECT method. Node's own option `proxyEnv` knows no
+ * networks or bare domains in NO_PROXY, and does not check an HTTPS proxy against AWS_CA_BUNDLE.
  */
 class TunnelAgent extends Agent {
   readonly #proxy: URL;

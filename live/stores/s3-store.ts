@@ -176,8 +176,6 @@ export class S3Store implements ObjectStore {
   /** Imports the SDK lazily, because it is slow to load. */
   #open(): Promise<{ sdk: Sdk; client: S3Client }> {
     this.#opened ??= (async () => {
-      // Users need no warning about the Node version that future SDKs will require.
-      process.env['AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED'] ??= 'true';
       const sdk = await import('@aws-sdk/client-s3');
       const { endpoint, region } = this.#place;
       const client = new sdk.S3Client({

@@ -43,15 +43,8 @@ export async function streamFolderAsTarGz(
     packed.destroy(error),
   );
   context.env.outgoing.once('close', () => packed.destroy());
-  // Readable.toWeb would queue thousands of chunks for a slow client.
-  const pieces = packed[Symbol.asyncIterator]();
-  const body = new ReadableStream<Uint8Array>({
-    async pull(controller) {
-      const { done, value } = await pieces.next();
-      if (done) controller.close();
-      else controller.enqueue(value);
-    },
-  });
+  // This reads a chunk only when the client takes one.
+  const body = ReadableStream.from<Uint8Array>(packed);
   return context.body(body, 200, attachmentHeaders(`${name}.tar.gz`, 'application/gzip'));
 }
 

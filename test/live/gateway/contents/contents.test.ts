@@ -492,6 +492,19 @@ test('a folder is downloaded as an archive, in which links stay links', async ()
   assert.is((await http.ask('/nbos/archives/run')).status, 413);
 });
 
+test('an archive is read as the client takes it, and breaks off if a file shrinks', async () => {
+  await mkdir(at('weights'));
+  // Far more than the sockets' buffers hold.
+  await writeFile(at('weights/a.pt'), randomBytes(64e6));
+  const abandoned = (await http.ask('/nbos/archives/weights')).body!.getReader();
+  await abandoned.read();
+  await abandoned.cancel();
+  const answer = await http.ask('/nbos/archives/weights');
+  await writeFile(at('weights/a.pt'), 'short');
+  assert.is(await answer.arrayBuffer().catch(() => 'broken off'), 'broken off');
+  assert.is(await readFile(join(await unpacked('weights'), 'a.pt'), 'utf8'), 'short');
+});
+
 test('a range of a media file is served with its type', async () => {
   await writeFile(at('a.wav'), '0123456789');
   const part = (range: string, more = {}) =>
