@@ -23,17 +23,17 @@ static int connect_to_agent(int link) {
   const char *path = getenv("NOTEBOOKOS_GPU_ROOM");
   int file = path ? open(path, O_PATH | O_CLOEXEC) : -1;
   if (file < 0) return ENOENT;
-  struct sockaddr_un address = {AF_UNIX};
+  struct sockaddr_un address = {.sun_family = AF_UNIX};
   snprintf(address.sun_path, sizeof address.sun_path, "/proc/self/fd/%d", file);
   int error = connect(link, (struct sockaddr *)&address, sizeof address) ? errno : 0;
   close(file);
   return error;
 }
 
-// Waits until `link` is readable or `timeout` has passed, and returns 0 after Ctrl-C. Ctrl-C in a
-// terminal does not pass through the agent, so SIGINT must end the wait. Every other signal with a
-// handler, such as a timer's, is put off. Signals without a handler still end the process.
-static int wait_for(int link, const struct timespec *timeout) {
+// Waits until `link` is readable or `timeout` has passed, and returns false after Ctrl-C. Ctrl-C in
+// a terminal does not pass through the agent, so SIGINT must end the wait. Every other signal with
+// a handler, such as a timer's, is put off. Signals without a handler still end the process.
+static bool wait_for(int link, const struct timespec *timeout) {
   sigset_t blocked;
   sigprocmask(SIG_BLOCK, NULL, &blocked);
   for (int number = 1; number < NSIG; number++) {
@@ -41,7 +41,7 @@ static int wait_for(int link, const struct timespec *timeout) {
     if (number != SIGINT && sigaction(number, NULL, &action) == 0 && action.sa_handler != SIG_DFL)
       sigaddset(&blocked, number);
   }
-  return ppoll(&(struct pollfd){link, POLLIN}, 1, timeout, &blocked) >= 0;
+  return ppoll(&(struct pollfd){.fd = link, .events = POLLIN}, 1, timeout, &blocked) >= 0;
 }
 
 // Sends the request, and writes the answer, which is empty after any error. There is no timeout,
@@ -54,17 +54,17 @@ static void ask_once(const char *request, char answer[MAX_LINE]) {
   if (error == EAGAIN) answer[0] = ASK_LATER;
   if (error == 0) {
     // Sending fails if the agent has already answered ASK_LATER and closed the socket.
-    int is_sent = send(link, request, strlen(request), MSG_NOSIGNAL) > 0;
+    bool is_sent = send(link, request, strlen(request), MSG_NOSIGNAL) > 0;
     if (!is_sent || wait_for(link, NULL)) recv(link, answer, MAX_LINE - 1, 0);
   }
   close(link);
 }
 
-// Returns 0 if the request should be repeated, and has paused for that.
-static int ask(const char *request, char answer[MAX_LINE]) {
+// Returns false if the request should be repeated, and has paused for that.
+static bool ask(const char *request, char answer[MAX_LINE]) {
   int callers_errno = errno;
   ask_once(request, answer);
-  int is_final = answer[0] != ASK_LATER || !wait_for(-1, &(struct timespec){0, PAUSE_NS});
+  bool is_final = answer[0] != ASK_LATER || !wait_for(-1, &(struct timespec){0, PAUSE_NS});
   errno = callers_errno;
   return is_final;
 }

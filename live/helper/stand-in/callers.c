@@ -19,7 +19,7 @@ static const struct library {
   const char *variable, *value;
 } KNOWN[] = {
     {"/libc10_cuda.so", EMPTIES_CACHE, "PYTORCH_NO_CUDA_MEMORY_CACHING", "1"},
-    {"/cupy_backends/", EMPTIES_CACHE},
+    {"/cupy_backends/", EMPTIES_CACHE, NULL, NULL},
     {"/xla_cuda_plugin.so", SHRINKS, "XLA_PYTHON_CLIENT_ALLOCATOR", "platform"},
     {"/jaxlib/", SHRINKS, "XLA_PYTHON_CLIENT_ALLOCATOR", "platform"},
     {"/libtensorflow_", SHRINKS, "TF_GPU_ALLOCATOR", "cuda_malloc"},
@@ -36,6 +36,7 @@ struct search {
 };
 
 static int match(struct dl_phdr_info *library, size_t size, void *data) {
+  (void)size;
   struct search *search = data;
   for (int at = 0; at < library->dlpi_phnum; at++) {
     const ElfW(Phdr) *part = &library->dlpi_phdr[at];
@@ -72,13 +73,13 @@ enum reaction reaction_of_caller(void) {
   return GIVES_UP;
 }
 
-int is_tensorflow_starting(void *return_address) {
-  if (!strstr(library_at(return_address), "/libtensorflow_")) return 0;
+bool is_tensorflow_starting(void *return_address) {
+  if (!strstr(library_at(return_address), "/libtensorflow_")) return false;
   void *frames[MAX_FRAMES];
   Dl_info found;
   for (int at = backtrace(frames, MAX_FRAMES); at-- > 0;)
     if (dladdr(frames[at], &found) && found.dli_sname &&
         strstr(found.dli_sname, "BaseGPUDeviceFactory13CreateDevices"))
-      return 1;
-  return 0;
+      return true;
+  return false;
 }

@@ -56,11 +56,12 @@ static int captures;
 
 // Whether a failed allocation should ask the agent for room. The calling library first gets the
 // chance to recover by itself, by emptying its cache or by asking for less.
-static int is_needed(size_t bytes, int is_piece) {
+static bool is_needed(size_t bytes, bool is_piece) {
   enum reaction reaction = reaction_of_caller();
   // PyTorch's expandable segments grow in pieces of equal size, so a retry cannot be told from a
   // first failure. Ask at once in that case.
-  if (reaction == GIVES_UP || (reaction == EMPTIES_CACHE && (is_piece || captures > 0))) return 1;
+  if (reaction == GIVES_UP || (reaction == EMPTIES_CACHE && (is_piece || captures > 0)))
+    return true;
   if (bytes >= failed_bytes) needed_bytes = failed_bytes;
   failed_bytes = bytes;
   return bytes <= needed_bytes;
@@ -92,19 +93,19 @@ int cuInit(unsigned flags) {
 
 // The size 0 asks for room for a CUDA context, whose size the agent knows.
 int cuDevicePrimaryCtxRetain(void *context, int device) {
-  RETURN_WITH_ROOM(1, 0, DRIVER(cuDevicePrimaryCtxRetain, context, device));
+  RETURN_WITH_ROOM(true, 0, DRIVER(cuDevicePrimaryCtxRetain, context, device));
 }
 
 int cuMemAlloc_v2(void *pointer, size_t bytes) {
-  RETURN_WITH_ROOM(is_needed(bytes, 0), bytes, DRIVER(cuMemAlloc_v2, pointer, bytes));
+  RETURN_WITH_ROOM(is_needed(bytes, false), bytes, DRIVER(cuMemAlloc_v2, pointer, bytes));
 }
 
 int cuMemCreate(void *handle, size_t bytes, const struct allocation_properties *kind,
                 unsigned long long flags) {
   static int is_marked;
-  int is_on_gpu = kind && kind->location_type == LOCATION_DEVICE;
+  bool is_on_gpu = kind && kind->location_type == LOCATION_DEVICE;
   if (is_on_gpu && kind->handle_types) mark(&is_marked, "nbos-exportable-memory");
-  RETURN_WITH_ROOM(is_on_gpu && is_needed(bytes, 1), bytes,
+  RETURN_WITH_ROOM(is_on_gpu && is_needed(bytes, true), bytes,
                    DRIVER(cuMemCreate, handle, bytes, kind, flags));
 }
 
@@ -113,10 +114,10 @@ int cuMemCreate(void *handle, size_t bytes, const struct allocation_properties *
 // already tried the pool's unused memory.
 #define STREAM_FUNCTIONS(suffix)                                                                 \
   int cuMemAllocAsync##suffix(void *pointer, size_t bytes, void *stream) {                       \
-    RETURN_WITH_ROOM(1, bytes, DRIVER(cuMemAllocAsync##suffix, pointer, bytes, stream));         \
+    RETURN_WITH_ROOM(true, bytes, DRIVER(cuMemAllocAsync##suffix, pointer, bytes, stream));      \
   }                                                                                              \
   int cuMemAllocFromPoolAsync##suffix(void *pointer, size_t bytes, void *pool, void *stream) {   \
-    RETURN_WITH_ROOM(1, bytes,                                                                   \
+    RETURN_WITH_ROOM(true, bytes,                                                                \
                      DRIVER(cuMemAllocFromPoolAsync##suffix, pointer, bytes, pool, stream));     \
   }                                                                                              \
   int cuStreamBeginCapture_v2##suffix(void *stream, int mode) {                                  \

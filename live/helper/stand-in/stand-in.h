@@ -1,3 +1,6 @@
+// The stand-in is C23, but uses only what GCC has long accepted without options, because each host
+// builds it with the compiler of its distribution.
+#include <stdbool.h>
 #include <stddef.h>
 
 // agent.c
@@ -36,4 +39,4 @@ enum reaction {
 enum reaction reaction_of_caller(void);
 
 // Whether the caller is TensorFlow setting up its GPUs, which is when it fixes its memory limit.
-int is_tensorflow_starting(void *return_address);
+bool is_tensorflow_starting(void *return_address);

@@ -21,13 +21,13 @@ pthread_cond_t unlocked = PTHREAD_COND_INITIALIZER;
 CUresult started = CUDA_ERROR_NOT_INITIALIZED, sticky_error;
 CUprocessState state = CU_PROCESS_STATE_RUNNING;
 int device_count, card_of[MOST_CARDS], has_context[MOST_CARDS];
-__thread int *current;
+thread_local int *current;
 
 static int workers[MOST_CARDS], has_communicator, is_poisoned, listener = -1;
 static struct block blocks[MOST_BLOCKS];
 static int block_count;
 static size_t allocated[MOST_CARDS], bytes_to_host;
-static __thread int *pushed;
+static thread_local int *pushed;
 
 static size_t room_on(int card) {
   size_t others = used_by_others(card);
@@ -47,16 +47,16 @@ static void publish_usage(void) {
 }
 
 // Takes memory of a card. The second check keeps two processes from both getting the last of it.
-int claim(int device, size_t bytes) {
+bool claim(int device, size_t bytes) {
   // [PyTorch] Its errors show refusals of 20 MB with 60 MB free.
   size_t unusable = (size_t)setting("unusable_mb") << 20;
-  if (allocated[device] + bytes + unusable > room_on(card_of[device])) return 0;
+  if (allocated[device] + bytes + unusable > room_on(card_of[device])) return false;
   allocated[device] += bytes;
   publish_usage();
-  if (allocated[device] <= room_on(card_of[device])) return 1;
+  if (allocated[device] <= room_on(card_of[device])) return true;
   allocated[device] -= bytes;
   publish_usage();
-  return 0;
+  return false;
 }
 
 void give_back(int device, size_t bytes) {
@@ -80,8 +80,12 @@ static void *map(size_t bytes, int protection) {
 
 struct block *add_block(int device, size_t bytes) {
   if (block_count == MOST_BLOCKS) abort();
-  blocks[block_count] =
-      (struct block){map(bytes, PROT_NONE), map(bytes, PROT_READ | PROT_WRITE), bytes, device};
+  blocks[block_count] = (struct block){
+      .address = map(bytes, PROT_NONE),
+      .content = map(bytes, PROT_READ | PROT_WRITE),
+      .bytes = bytes,
+      .device = device,
+  };
   return &blocks[block_count++];
 }
 
@@ -126,7 +130,7 @@ static void poison_fork(void) {
   listener = -1;
 }
 
-static void *handle_events(void *unused) {
+static void *handle_events(void *) {
   for (;;) pause();
   return NULL;
 }
@@ -152,7 +156,7 @@ static void map_from_uvm(void *address, size_t bytes) {
 static void start_restore_thread(void);
 
 // [PyTorch] The variable is read once, also when it names no card.
-CUresult cuInit(unsigned flags) {
+CUresult cuInit(unsigned) {
   LOCKED;
   if (started != CUDA_ERROR_NOT_INITIALIZED || is_poisoned) return started;
   pthread_atfork(NULL, NULL, poison_fork);
@@ -212,7 +216,7 @@ CUresult cuDevicePrimaryCtxRetain(CUcontext *context, CUdevice device) {
   return CUDA_SUCCESS;
 }
 
-CUresult cuDevicePrimaryCtxRelease(CUdevice device) { return CUDA_SUCCESS; }
+CUresult cuDevicePrimaryCtxRelease(CUdevice) { return CUDA_SUCCESS; }
 
 CUresult cuCtxGetCurrent(CUcontext *context) {
   ENTER;
@@ -263,16 +267,16 @@ CUresult cuMemAlloc(CUdeviceptr *pointer, size_t bytes) {
 }
 
 CUresult cuMemAllocPitch(CUdeviceptr *pointer, size_t *pitch, size_t width, size_t height,
-                         unsigned element_bytes) {
+                         unsigned) {
   *pitch = width;
   return cuMemAlloc(pointer, width * height);
 }
 
-CUresult cuMemAllocManaged(CUdeviceptr *pointer, size_t bytes, unsigned flags) {
+CUresult cuMemAllocManaged(CUdeviceptr *pointer, size_t bytes, unsigned) {
   CUresult result = cuMemAlloc(pointer, bytes);
   if (result != CUDA_SUCCESS) return result;
   LOCKED;
-  block_at(*pointer)->is_managed = 1;
+  block_at(*pointer)->is_managed = true;
   map_from_uvm((void *)*pointer, bytes);
   return CUDA_SUCCESS;
 }
@@ -323,7 +327,7 @@ CUresult cuMemsetD32(CUdeviceptr to, unsigned value, size_t count) {
   return CUDA_SUCCESS;
 }
 
-CUresult cuMemHostAlloc(void **pointer, size_t bytes, unsigned flags) {
+CUresult cuMemHostAlloc(void **pointer, size_t bytes, unsigned) {
   ENTER_CONTEXT;
   return posix_memalign(pointer, 4096, bytes) ? CUDA_ERROR_OUT_OF_MEMORY : CUDA_SUCCESS;
 }
@@ -498,7 +502,7 @@ struct request {
 
 // [reports] The caller finds the process through /proc, so a pid counts in the caller's namespace.
 static struct sockaddr_un address_of(int pid) {
-  struct sockaddr_un address = {AF_UNIX};
+  struct sockaddr_un address = {.sun_family = AF_UNIX};
   struct stat space;
   if (stat("/proc/self/ns/pid", &space)) abort();
   sprintf(address.sun_path + 1, "pretend-cuda-%lu-%d", (unsigned long)space.st_ino, pid);
@@ -512,7 +516,7 @@ static CUresult carry_out(struct request *request) {
 }
 
 // [API] A CUDA process has a restore thread. [CRIU] A call hangs while that process is frozen.
-static void *serve_requests(void *unused) {
+static void *serve_requests(void *) {
   for (int link; (link = accept4(listener, NULL, NULL, SOCK_CLOEXEC)) >= 0; close(link)) {
     struct request request;
     struct ucred caller;
@@ -546,23 +550,23 @@ static CUresult ask(int pid, struct request request) {
   return result;
 }
 
-CUresult cuCheckpointProcessLock(int pid, CUcheckpointLockArgs *arguments) {
-  return ask(pid, (struct request){LOCK});
+CUresult cuCheckpointProcessLock(int pid, CUcheckpointLockArgs *) {
+  return ask(pid, (struct request){.action = LOCK});
 }
 
-CUresult cuCheckpointProcessCheckpoint(int pid, CUcheckpointCheckpointArgs *arguments) {
-  return ask(pid, (struct request){CHECKPOINT});
+CUresult cuCheckpointProcessCheckpoint(int pid, CUcheckpointCheckpointArgs *) {
+  return ask(pid, (struct request){.action = CHECKPOINT});
 }
 
 CUresult cuCheckpointProcessRestore(int pid, CUcheckpointRestoreArgs *arguments) {
-  struct request request = {RESTORE, arguments ? arguments->gpuPairsCount : 0};
+  struct request request = {.action = RESTORE, .pair_count = arguments ? arguments->gpuPairsCount : 0};
   if (request.pair_count > MOST_CARDS) return CUDA_ERROR_INVALID_VALUE;
   for (unsigned at = 0; at < request.pair_count; at++) request.pairs[at] = arguments->gpuPairs[at];
   return ask(pid, request);
 }
 
-CUresult cuCheckpointProcessUnlock(int pid, CUcheckpointUnlockArgs *arguments) {
-  return ask(pid, (struct request){UNLOCK});
+CUresult cuCheckpointProcessUnlock(int pid, CUcheckpointUnlockArgs *) {
+  return ask(pid, (struct request){.action = UNLOCK});
 }
 
 #else

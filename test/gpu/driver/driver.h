@@ -13,7 +13,8 @@ enum { MOST_BLOCKS = 65536 };
 struct block {
   char *address, *content;
   size_t bytes;
-  int device, is_managed, is_range;
+  int device;
+  bool is_managed, is_range;
 };
 
 extern pthread_mutex_t mutex;
@@ -22,14 +23,14 @@ extern CUresult started, sticky_error;
 extern CUprocessState state;
 extern int device_count, card_of[MOST_CARDS], has_context[MOST_CARDS];
 // A context is the address of its entry in has_context.
-extern __thread int *current;
+extern thread_local int *current;
 
 // What mapped.c holds: all its memory, and the number of pieces that could be exported.
 extern size_t mapped_bytes;
 extern int exportable_count;
 
-// Call these with the mutex. `claim` takes memory of a card, and returns 0 if there is none.
-int claim(int device, size_t bytes);
+// Call these with the mutex. `claim` takes memory of a card, and returns false if there is none.
+bool claim(int device, size_t bytes);
 void give_back(int device, size_t bytes);
 struct block *add_block(int device, size_t bytes);
 void remove_block(struct block *block);
@@ -37,8 +38,8 @@ struct block *block_at(CUdeviceptr pointer);
 
 #pragma GCC visibility pop
 
-static inline void leave(int *unused) { pthread_mutex_unlock(&mutex); }
-#define LOCKED __attribute__((cleanup(leave))) int locked = pthread_mutex_lock(&mutex)
+static inline void leave(int *) { pthread_mutex_unlock(&mutex); }
+#define LOCKED [[gnu::cleanup(leave)]] int locked = pthread_mutex_lock(&mutex)
 
 // [API] Every call fails before cuInit. [checkpoint] A call of a locked process blocks.
 #define ENTER                                                                       \
@@ -52,7 +53,7 @@ static inline void leave(int *unused) { pthread_mutex_unlock(&mutex); }
   ENTER;                                            \
   if (sticky_error) return sticky_error;            \
   if (!current) return CUDA_ERROR_INVALID_CONTEXT; \
-  int device __attribute__((unused)) = current - has_context
+  [[maybe_unused]] int device = current - has_context
 
 #define CHECK_DEVICE(device) \
   if (device < 0 || device >= device_count) return CUDA_ERROR_INVALID_DEVICE

@@ -34,19 +34,19 @@ static void free_unused(void) {
   }
 }
 
-CUresult cuMemGetAllocationGranularity(size_t *bytes, const CUmemAllocationProp *kind,
-                                       CUmemAllocationGranularity_flags option) {
+CUresult cuMemGetAllocationGranularity(size_t *bytes, const CUmemAllocationProp *,
+                                       CUmemAllocationGranularity_flags) {
   *bytes = GRANULARITY;
   return CUDA_SUCCESS;
 }
 
 // [API] Addresses take no memory of a card.
-CUresult cuMemAddressReserve(CUdeviceptr *pointer, size_t bytes, size_t alignment,
-                             CUdeviceptr wanted, unsigned long long flags) {
+CUresult cuMemAddressReserve(CUdeviceptr *pointer, size_t bytes, size_t, CUdeviceptr,
+                             unsigned long long) {
   ENTER;
   if (bytes == 0 || bytes % 4096) return CUDA_ERROR_INVALID_VALUE;
   struct block *range = add_block(current ? current - has_context : 0, bytes);
-  range->is_range = 1;
+  range->is_range = true;
   *pointer = (CUdeviceptr)range->address;
   return CUDA_SUCCESS;
 }
@@ -62,7 +62,7 @@ CUresult cuMemAddressFree(CUdeviceptr pointer, size_t bytes) {
 // [API] The size is a multiple of the granularity. A handle for a fabric needs an IMEX channel,
 // which an ordinary server lacks.
 CUresult cuMemCreate(CUmemGenericAllocationHandle *handle, size_t bytes,
-                     const CUmemAllocationProp *kind, unsigned long long flags) {
+                     const CUmemAllocationProp *kind, unsigned long long) {
   ENTER;
   int device = kind->location.id;
   if (kind->location.type != CU_MEM_LOCATION_TYPE_DEVICE) return CUDA_ERROR_NOT_SUPPORTED;
@@ -88,7 +88,7 @@ CUresult cuMemRelease(CUmemGenericAllocationHandle handle) {
 
 // [API] The addresses must have been reserved, and the offset must be 0.
 CUresult cuMemMap(CUdeviceptr at, size_t bytes, size_t offset, CUmemGenericAllocationHandle handle,
-                  unsigned long long flags) {
+                  unsigned long long) {
   ENTER;
   struct piece *piece = (struct piece *)handle;
   struct block *range = block_at(at);
@@ -99,7 +99,7 @@ CUresult cuMemMap(CUdeviceptr at, size_t bytes, size_t offset, CUmemGenericAlloc
   return CUDA_SUCCESS;
 }
 
-CUresult cuMemSetAccess(CUdeviceptr at, size_t bytes, const CUmemAccessDesc *access, size_t count) {
+CUresult cuMemSetAccess(CUdeviceptr at, size_t, const CUmemAccessDesc *, size_t) {
   ENTER;
   return block_at(at) ? CUDA_SUCCESS : CUDA_ERROR_INVALID_VALUE;
 }

@@ -21,7 +21,7 @@ int nvmlSystemGetDriverVersion(char *version, unsigned length) {
   return NVML_SUCCESS;
 }
 
-int nvmlDeviceGetHandleByPciBusId_v2(const char *id, const void **card) {
+int nvmlDeviceGetHandleByPciBusId_v2(const char *, const void **card) {
   *card = &card_count;
   return NVML_SUCCESS;
 }
@@ -30,7 +30,7 @@ int nvmlDeviceGetHandleByPciBusId_v2(const char *id, const void **card) {
 // default for the fabric is that there is none.
 int nvmlDeviceGetGpuFabricInfoV(void) { return NVML_SUCCESS; }
 
-int nvmlDeviceGetComputeRunningProcesses(const void *card, unsigned *count) {
+int nvmlDeviceGetComputeRunningProcesses(const void *, unsigned *count) {
   *count = 0;
   return NVML_SUCCESS;
 }
@@ -38,4 +38,4 @@ int nvmlDeviceGetComputeRunningProcesses(const void *card, unsigned *count) {
 int nvmlDeviceGetNvLinkRemoteDeviceType(void) { return NVML_ERROR_NOT_SUPPORTED; }
 int nvmlDeviceGetNvLinkRemotePciInfo_v2(void) { return NVML_ERROR_NOT_SUPPORTED; }
 int nvmlSystemGetCudaDriverVersion_v2(void) { return NVML_ERROR_NOT_SUPPORTED; }
-const char *nvmlErrorString(int error) { return "not supported by the pretend driver"; }
+const char *nvmlErrorString(int) { return "not supported by the pretend driver"; }

@@ -62,7 +62,7 @@ CUresult cuDeviceGetPCIBusId(char *id, int length, CUdevice device) {
   return CUDA_SUCCESS;
 }
 
-CUresult cuDeviceCanAccessPeer(int *can, CUdevice from, CUdevice to) {
+CUresult cuDeviceCanAccessPeer(int *can, CUdevice, CUdevice) {
   *can = 0;
   return CUDA_SUCCESS;
 }
@@ -84,7 +84,7 @@ CUresult cuGetErrorString(CUresult error, const char **text) {
 // [API] A name has no suffix, and the CUDA version selects among `_v2` and the like. This driver has
 // the functions that today's header names. An unknown name is no error.
 // [libcuda] The address is the one that dlsym finds in the driver.
-CUresult cuGetProcAddress(const char *name, void **function, int version, cuuint64_t flags,
+CUresult cuGetProcAddress(const char *name, void **function, int version, cuuint64_t,
                           CUdriverProcAddressQueryResult *status) {
   Dl_info own;
   dladdr(ATTRIBUTES, &own);

@@ -13,8 +13,8 @@ size_t pretend_total_bytes(int device);
 int pretend_device_of(CUdeviceptr pointer);
 void pretend_assert(CUdeviceptr pointer);
 
-static __thread int device;
-static __thread cudaError_t last_error;
+static thread_local int device;
+static thread_local cudaError_t last_error;
 // The kernel of torch._assert_async for a tensor of bool, the only one that does anything.
 static const void *assert_kernel;
 
@@ -26,7 +26,7 @@ static const void *assert_kernel;
   } while (0)
 
 // [guide] The runtime starts the driver at its first call, and a context at the first that works.
-static int start(void) {
+static CUresult start(void) {
   int count;
   return cuInit(0) ?: cuDeviceGetCount(&count);
 }
@@ -34,18 +34,18 @@ static int start(void) {
 // [API] NVIDIA's runtime opens the driver by its name, and looks its functions up.
 static void *entry_point(const char *name, unsigned version) {
   void *driver = dlopen("libcuda.so.1", RTLD_NOW), *function = NULL;
-  __typeof__(&cuGetProcAddress) look_up = dlsym(driver, "cuGetProcAddress_v2");
+  typeof(&cuGetProcAddress) look_up = dlsym(driver, "cuGetProcAddress_v2");
   look_up(name, &function, version, 0, NULL);
   return function;
 }
 
 #define LOOKED_UP(name)                                         \
   ({                                                            \
-    static __typeof__(&name) function;                          \
+    static typeof(&name) function;                              \
     function ?: (function = entry_point(#name, CUDA_VERSION)); \
   })
 
-static int enter(void) {
+static CUresult enter(void) {
   CUcontext context;
   return cuInit(0) ?: LOOKED_UP(cuDevicePrimaryCtxRetain)(&context, device)
                    ?: cuCtxSetCurrent(context);
@@ -88,7 +88,7 @@ cudaError_t cudaDriverGetVersion(int *version) { return cudaRuntimeGetVersion(ve
 static CUresult unsupported(void) { return CUDA_ERROR_NOT_SUPPORTED; }
 
 cudaError_t cudaGetDriverEntryPointByVersion(const char *name, void **function, unsigned version,
-                                             unsigned long long flags,
+                                             unsigned long long,
                                              enum cudaDriverEntryPointQueryResult *status) {
   *function = entry_point(name, version) ?: unsupported;
   if (status) *status = cudaDriverEntryPointSuccess;
@@ -157,17 +157,17 @@ cudaError_t cudaFreeHost(void *pointer) {
   return cudaSuccess;
 }
 
-cudaError_t cudaMemcpy(void *to, const void *from, size_t bytes, enum cudaMemcpyKind kind) {
+cudaError_t cudaMemcpy(void *to, const void *from, size_t bytes, enum cudaMemcpyKind) {
   TRY(enter() ?: cuMemcpy((CUdeviceptr)to, (CUdeviceptr)from, bytes));
   return cudaSuccess;
 }
 
 cudaError_t cudaMemcpyAsync(void *to, const void *from, size_t bytes, enum cudaMemcpyKind kind,
-                            cudaStream_t stream) {
+                            cudaStream_t) {
   return cudaMemcpy(to, from, bytes, kind);
 }
 
-cudaError_t cudaMemsetAsync(void *to, int value, size_t bytes, cudaStream_t stream) {
+cudaError_t cudaMemsetAsync(void *to, int value, size_t bytes, cudaStream_t) {
   TRY(enter() ?: cuMemsetD8((CUdeviceptr)to, value, bytes));
   return cudaSuccess;
 }
@@ -183,23 +183,23 @@ cudaError_t cudaPointerGetAttributes(struct cudaPointerAttributes *answer, const
 // All work is done when its call returns, so streams and events have nothing to keep.
 
 cudaError_t cudaDeviceSynchronize(void) { return synchronize(); }
-cudaError_t cudaStreamSynchronize(cudaStream_t stream) { return synchronize(); }
-cudaError_t cudaStreamWaitEvent(cudaStream_t s, cudaEvent_t e, unsigned f) { return synchronize(); }
-cudaError_t cudaEventRecord(cudaEvent_t event, cudaStream_t stream) { return synchronize(); }
-cudaError_t cudaEventQuery(cudaEvent_t event) { return synchronize(); }
-cudaError_t cudaEventSynchronize(cudaEvent_t event) { return synchronize(); }
-cudaError_t cudaEventDestroy(cudaEvent_t event) { return cudaSuccess; }
+cudaError_t cudaStreamSynchronize(cudaStream_t) { return synchronize(); }
+cudaError_t cudaStreamWaitEvent(cudaStream_t, cudaEvent_t, unsigned) { return synchronize(); }
+cudaError_t cudaEventRecord(cudaEvent_t, cudaStream_t) { return synchronize(); }
+cudaError_t cudaEventQuery(cudaEvent_t) { return synchronize(); }
+cudaError_t cudaEventSynchronize(cudaEvent_t) { return synchronize(); }
+cudaError_t cudaEventDestroy(cudaEvent_t) { return cudaSuccess; }
 
-cudaError_t cudaEventRecordWithFlags(cudaEvent_t event, cudaStream_t stream, unsigned flags) {
+cudaError_t cudaEventRecordWithFlags(cudaEvent_t, cudaStream_t, unsigned) {
   return synchronize();
 }
 
-cudaError_t cudaEventCreateWithFlags(cudaEvent_t *event, unsigned flags) {
+cudaError_t cudaEventCreateWithFlags(cudaEvent_t *event, unsigned) {
   *event = malloc(1);
   return synchronize();
 }
 
-cudaError_t cudaStreamCreateWithPriority(cudaStream_t *stream, unsigned flags, int priority) {
+cudaError_t cudaStreamCreateWithPriority(cudaStream_t *stream, unsigned, int) {
   *stream = malloc(1);
   return synchronize();
 }
@@ -232,29 +232,29 @@ cudaError_t cudaStreamIsCapturing(cudaStream_t stream, enum cudaStreamCaptureSta
 
 #if CUDA_VERSION >= 13000
 cudaError_t cudaStreamGetCaptureInfo(cudaStream_t stream, enum cudaStreamCaptureStatus *status,
-                                     unsigned long long *id, cudaGraph_t *graph,
-                                     const cudaGraphNode_t **nodes, const cudaGraphEdgeData **edges,
-                                     size_t *count) {
+                                     unsigned long long *id, cudaGraph_t *,
+                                     const cudaGraphNode_t **, const cudaGraphEdgeData **,
+                                     size_t *) {
   if (id) *id = 1;
   return cudaStreamIsCapturing(stream, status);
 }
 #endif
 
-cudaError_t cudaThreadExchangeStreamCaptureMode(enum cudaStreamCaptureMode *mode) { return 0; }
+cudaError_t cudaThreadExchangeStreamCaptureMode(enum cudaStreamCaptureMode *) { return 0; }
 
-cudaError_t cudaDeviceCanAccessPeer(int *can, int from, int to) {
+cudaError_t cudaDeviceCanAccessPeer(int *can, int, int) {
   *can = 0;
   return cudaSuccess;
 }
 
 // What nvcc writes around each kernel.
 
-void **__cudaRegisterFatBinary(void *binary) {
+void **__cudaRegisterFatBinary(void *) {
   static void *handle;
   return &handle;
 }
 
-void __cudaRegisterFunction(void **binary, const void *function, const char *name) {
+void __cudaRegisterFunction(void **, const void *function, const char *name) {
   if (strstr(name, "_assert_async_cuda_kernelIbE")) assert_kernel = function;
 }
 
@@ -269,8 +269,8 @@ cudaError_t __cudaGetKernel(const void **kernel, const void *function) {
   return cudaSuccess;
 }
 
-cudaError_t cudaLaunchKernel(const void *kernel, dim3 grid, dim3 block, void **arguments,
-                             size_t shared, cudaStream_t stream) {
+cudaError_t cudaLaunchKernel(const void *kernel, dim3, dim3, void **arguments, size_t,
+                             cudaStream_t) {
   TRY(synchronize());
   if (kernel == assert_kernel) pretend_assert(*(CUdeviceptr *)arguments[0]);
   return cudaSuccess;

@@ -14,12 +14,12 @@ static CUresult destroy(void *handle) {
   return CUDA_SUCCESS;
 }
 
-CUresult cuStreamCreate(CUstream *stream, unsigned flags) { return create(stream); }
-CUresult cuStreamCreateWithPriority(CUstream *s, unsigned flags, int rank) { return create(s); }
+CUresult cuStreamCreate(CUstream *stream, unsigned) { return create(stream); }
+CUresult cuStreamCreateWithPriority(CUstream *s, unsigned, int) { return create(s); }
 CUresult cuStreamDestroy(CUstream stream) { return destroy(stream); }
-CUresult cuStreamQuery(CUstream stream) { return cuCtxSynchronize(); }
-CUresult cuStreamSynchronize(CUstream stream) { return cuCtxSynchronize(); }
-CUresult cuStreamWaitEvent(CUstream s, CUevent e, unsigned flags) { return cuCtxSynchronize(); }
+CUresult cuStreamQuery(CUstream) { return cuCtxSynchronize(); }
+CUresult cuStreamSynchronize(CUstream) { return cuCtxSynchronize(); }
+CUresult cuStreamWaitEvent(CUstream, CUevent, unsigned) { return cuCtxSynchronize(); }
 
 CUresult cuCtxGetStreamPriorityRange(int *least, int *greatest) {
   *least = 0;
@@ -30,12 +30,12 @@ CUresult cuCtxGetStreamPriorityRange(int *least, int *greatest) {
 // A capture records nothing, and only shows in the status of its stream.
 static CUstream capturing;
 
-CUresult cuStreamBeginCapture(CUstream stream, CUstreamCaptureMode mode) {
+CUresult cuStreamBeginCapture(CUstream stream, CUstreamCaptureMode) {
   capturing = stream;
   return cuCtxSynchronize();
 }
 
-CUresult cuStreamEndCapture(CUstream stream, CUgraph *graph) {
+CUresult cuStreamEndCapture(CUstream, CUgraph *graph) {
   capturing = NULL;
   return create(graph);
 }
@@ -47,67 +47,65 @@ CUresult cuStreamIsCapturing(CUstream stream, CUstreamCaptureStatus *status) {
 }
 
 // [API] A pool that cannot grow fails at once. This pool keeps no unused memory.
-CUresult cuMemAllocAsync(CUdeviceptr *pointer, size_t bytes, CUstream stream) {
+CUresult cuMemAllocAsync(CUdeviceptr *pointer, size_t bytes, CUstream) {
   return cuMemAlloc(pointer, bytes);
 }
 
-CUresult cuMemFreeAsync(CUdeviceptr pointer, CUstream stream) { return cuMemFree(pointer); }
+CUresult cuMemFreeAsync(CUdeviceptr pointer, CUstream) { return cuMemFree(pointer); }
 
-CUresult cuEventCreate(CUevent *event, unsigned flags) { return create(event); }
+CUresult cuEventCreate(CUevent *event, unsigned) { return create(event); }
 CUresult cuEventDestroy(CUevent event) { return destroy(event); }
-CUresult cuEventRecord(CUevent event, CUstream stream) { return CUDA_SUCCESS; }
-CUresult cuEventQuery(CUevent event) { return CUDA_SUCCESS; }
-CUresult cuEventSynchronize(CUevent event) { return CUDA_SUCCESS; }
+CUresult cuEventRecord(CUevent, CUstream) { return CUDA_SUCCESS; }
+CUresult cuEventQuery(CUevent) { return CUDA_SUCCESS; }
+CUresult cuEventSynchronize(CUevent) { return CUDA_SUCCESS; }
 
-CUresult cuLaunchHostFunc(CUstream stream, CUhostFn function, void *data) {
+CUresult cuLaunchHostFunc(CUstream, CUhostFn function, void *data) {
   function(data);
   return CUDA_SUCCESS;
 }
 
-CUresult cuMemcpyHtoDAsync(CUdeviceptr to, const void *from, size_t bytes, CUstream stream) {
+CUresult cuMemcpyHtoDAsync(CUdeviceptr to, const void *from, size_t bytes, CUstream) {
   return cuMemcpyHtoD(to, from, bytes);
 }
 
-CUresult cuMemcpyDtoHAsync(void *to, CUdeviceptr from, size_t bytes, CUstream stream) {
+CUresult cuMemcpyDtoHAsync(void *to, CUdeviceptr from, size_t bytes, CUstream) {
   return cuMemcpyDtoH(to, from, bytes);
 }
 
-CUresult cuMemcpyDtoDAsync(CUdeviceptr to, CUdeviceptr from, size_t bytes, CUstream stream) {
+CUresult cuMemcpyDtoDAsync(CUdeviceptr to, CUdeviceptr from, size_t bytes, CUstream) {
   return cuMemcpy(to, from, bytes);
 }
 
-CUresult cuMemsetD8Async(CUdeviceptr to, unsigned char value, size_t bytes, CUstream stream) {
+CUresult cuMemsetD8Async(CUdeviceptr to, unsigned char value, size_t bytes, CUstream) {
   return cuMemsetD8(to, value, bytes);
 }
 
-CUresult cuMemsetD32Async(CUdeviceptr to, unsigned value, size_t count, CUstream stream) {
+CUresult cuMemsetD32Async(CUdeviceptr to, unsigned value, size_t count, CUstream) {
   return cuMemsetD32(to, value, count);
 }
 
-CUresult cuModuleLoadData(CUmodule *module, const void *image) { return create(module); }
-CUresult cuModuleLoadFatBinary(CUmodule *module, const void *image) { return create(module); }
+CUresult cuModuleLoadData(CUmodule *module, const void *) { return create(module); }
+CUresult cuModuleLoadFatBinary(CUmodule *module, const void *) { return create(module); }
 CUresult cuModuleUnload(CUmodule module) { return destroy(module); }
 
-CUresult cuModuleGetFunction(CUfunction *function, CUmodule module, const char *name) {
+CUresult cuModuleGetFunction(CUfunction *function, CUmodule, const char *) {
   return create(function);
 }
 
-CUresult cuFuncGetAttribute(int *value, CUfunction_attribute attribute, CUfunction function) {
+CUresult cuFuncGetAttribute(int *value, CUfunction_attribute attribute, CUfunction) {
   *value = attribute == CU_FUNC_ATTRIBUTE_MAX_THREADS_PER_BLOCK ? 1024 : 0;
   return CUDA_SUCCESS;
 }
 
-CUresult cuFuncSetAttribute(CUfunction function, CUfunction_attribute attribute, int value) {
+CUresult cuFuncSetAttribute(CUfunction, CUfunction_attribute, int) {
   return CUDA_SUCCESS;
 }
 
-CUresult cuLaunchKernel(CUfunction function, unsigned grid_x, unsigned grid_y, unsigned grid_z,
-                        unsigned block_x, unsigned block_y, unsigned block_z, unsigned shared,
-                        CUstream stream, void **arguments, void **extra) {
+CUresult cuLaunchKernel(CUfunction, unsigned, unsigned, unsigned, unsigned, unsigned, unsigned,
+                        unsigned, CUstream, void **, void **) {
   return cuCtxSynchronize();
 }
 
-CUresult cuLaunchKernelEx(const CUlaunchConfig *config, CUfunction function, void **arguments,
-                          void **extra) {
+CUresult cuLaunchKernelEx(const CUlaunchConfig *, CUfunction, void **, void **) {
   return cuCtxSynchronize();
 }

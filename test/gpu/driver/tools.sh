@@ -2,7 +2,7 @@
 # $source is this file's folder, and $cuda a folder with NVIDIA's headers and runtime.
 
 compile() {
-  cc -O1 -Wall -Werror -fPIC -isystem include -isystem "$cuda/include" -Llib "$@"
+  cc -std=gnu23 -O1 -Wall -Wextra -Werror -fPIC -isystem include -isystem "$cuda/include" -Llib "$@"
 }
 
 library() {
