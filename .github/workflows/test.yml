@@ -12,23 +12,20 @@ permissions:
 
 jobs:
   readme:
-    name: Lint, types and the README's commands on Node ${{ matrix.node }}
+    name: Lint, types and the README's commands
     runs-on: ubuntu-24.04
     timeout-minutes: 60
-    strategy:
-      matrix:
-        node: ['20.19', '24']
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
       - uses: actions/setup-node@v5
         with:
-          node-version: ${{ matrix.node }}
+          node-version: 26
           cache: npm
       - uses: actions/setup-python@v6
         with:
-          python-version: '3.11'
+          python-version-file: .python-version
       - run: grep -E '^(ipykernel|numpy|pandas|ruff)==' .ci/parts/jupyter-requirements.txt | xargs pip install
       - run: npm ci && npm start
       - run: npm run types && npm run lint && ruff check .

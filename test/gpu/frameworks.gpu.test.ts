@@ -1,9 +1,10 @@
 // time-limit: 1200 s
-// JAX, TensorFlow and Transformers beside a neighbour. pretend-libraries.real runs this file.
+// JAX and Transformers beside a neighbour. pretend-libraries.real runs this file.
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { textOf } from '../system/e2e/notebook-client.ts';
+import { assertFreedFromTraceback } from './freed-arrays.ts';
 import { Lab } from './lab.ts';
 import { IS_PRETEND, onPretend } from './one-host.ts';
 import { LIBRARIES, setMachine } from './pretend-machine.ts';
@@ -36,38 +37,8 @@ onPretend(test, 'JAX gets the memory of an idle notebook, and survives parking',
   assert.match(await bob.printed('print(numpy.asarray(small), small.device)'), '[0 1 2 3] cuda:0');
 });
 
-onPretend(test, 'TensorFlow starts beside a training, and later gets the whole GPU', async () => {
-  const ann = await lab.notebook(5_000);
-  const stop = await lab.train(ann);
-  const bob = await lab.notebook();
-  const empty = (mb: number): string =>
-    `with tf.device('GPU:0'): print(tf.raw_ops.Empty(shape=[${mb} << 18], dtype=tf.float32).device)`;
-  assert.match(await bob.printed(`import tensorflow as tf\n${empty(10)}`), /device:GPU:0$/m);
-  await stop();
-  assert.match(await bob.printed(empty(4_000)), /device:GPU:0$/m);
-  await lab.untilState(ann, 'parked');
-});
-
-onPretend(
-  test,
-  'JAX and TensorFlow arrays held by a traceback are freed for a neighbour',
-  async () => {
-    const tensorflow = `import tensorflow as tf
-def put(mb):
-    with tf.device('GPU:0'): return tf.raw_ops.Empty(shape=[mb << 18], dtype=tf.float32)`;
-    for (const library of [JAX, tensorflow]) {
-      const ann = await lab.notebook();
-      await ann.failure(`${library}\ndef train(history, batch): 1 / 0\ntrain([0.9], put(100))`);
-      const seen = `import sys, traceback
-print(list(traceback.walk_tb(sys.last_traceback))[-1][0].f_locals.get('history'),
-      type(list(traceback.walk_tb(sys.last_traceback))[-1][0].f_locals['batch']).__name__)`;
-      await ann.printed('put(1);');
-      assert.match(await ann.printed(seen), /^\[0.9\] (ArrayImpl|EagerTensor)$/m);
-      await (await lab.notebook()).printed('%%gpus 1\npass');
-      assert.match(await ann.printed(seen), /^\[0.9\] FreedTensor$/m);
-      await lab.clear();
-    }
-  },
+onPretend(test, 'JAX arrays held by a traceback are freed for a neighbour', () =>
+  assertFreedFromTraceback(lab, JAX, 'ArrayImpl'),
 );
 
 onPretend(

@@ -9,16 +9,23 @@ import * as assert from 'uvu/assert';
 import { GpuMemoryRequestSocket } from '../../live/agent/kernel/memory-requests/request-socket.ts';
 import { testWithPart } from '../support/skip.ts';
 import { scratchFolder } from '../traces/scratch.ts';
-import { LIBRARIES, missingMachine, passOnPretendMachine } from './pretend-machine.ts';
-import { FRAMEWORKS_FILE } from './sharing-files.ts';
+import { LIBRARIES, missingMachine, passOnPretendMachine, TENSORFLOW } from './pretend-machine.ts';
+import { FRAMEWORKS_FILE, TENSORFLOW_FILE } from './sharing-files.ts';
 import { LOAD_STAND_IN } from './stand-in.ts';
 
 const MISSING = existsSync(join(LIBRARIES, 'complete'))
   ? missingMachine
   : '.cache/gpu-libraries is not there (.ci/install gpu-libraries)';
+const MISSING_TENSORFLOW = existsSync(join(TENSORFLOW, 'complete'))
+  ? missingMachine
+  : '.cache/libraries-3.14 is not there (.ci/install libraries-3.14)';
 
-testWithPart(test, MISSING, 'JAX, TensorFlow and Transformers wait for their turn', () =>
-  passOnPretendMachine([FRAMEWORKS_FILE], { gpus: 1, hasLibraries: true }),
+testWithPart(test, MISSING, 'JAX and Transformers wait for their turn', () =>
+  passOnPretendMachine([FRAMEWORKS_FILE], { gpus: 1, libraries: LIBRARIES }),
+);
+
+testWithPart(test, MISSING_TENSORFLOW, 'TensorFlow waits for its turn', () =>
+  passOnPretendMachine([TENSORFLOW_FILE], { gpus: 1, libraries: TENSORFLOW }),
 );
 
 /** Without a GPU, NVIDIA's driver and runtime still look functions up, and then fail to start. */

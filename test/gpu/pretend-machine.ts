@@ -9,6 +9,7 @@ import { PROJECT_ROOT } from '../support/skip.ts';
 const DRIVER = join(PROJECT_ROOT, 'test/gpu/driver');
 export const CUDA = join(PROJECT_ROOT, '.cache/cuda');
 export const LIBRARIES = join(PROJECT_ROOT, '.cache/gpu-libraries');
+export const TENSORFLOW = join(PROJECT_ROOT, '.cache/libraries-3.14');
 const PYTHON = join(CUDA, 'bin/python');
 
 /** Why there can be no pretend machine here; '' when there can. */
@@ -26,14 +27,14 @@ export interface MachineShape {
   gpuMb?: number | readonly number[];
   /** 575 can park a process, 580 can restore it on another GPU */
   driver?: number;
-  /** kernels have JAX, TensorFlow and Transformers too */
-  hasLibraries?: boolean;
+  /** `LIBRARIES` or `TENSORFLOW`, if kernels use that part's Python */
+  libraries?: string;
 }
 
 export function buildDriver(folder: string, shape: MachineShape & { gpus: number }): void {
   const { gpus, gpuMb = 8_192, driver = 580 } = shape;
   execFileSync(join(DRIVER, 'build'), [folder, PYTHON, ...[gpus, gpuMb, driver].map(String)]);
-  if (shape.hasLibraries) execFileSync(join(DRIVER, 'add-libraries'), [folder, LIBRARIES]);
+  if (shape.libraries) execFileSync(join(DRIVER, 'add-libraries'), [folder, shape.libraries]);
 }
 
 /** Changes the pretend machine on which this process runs. driver/README.md lists the settings. */
@@ -55,7 +56,7 @@ export async function onPretendMachine(
   try {
     buildDriver(folder, { gpus, ...shape });
     const enter = [join(DRIVER, 'enter'), folder, String(gpus), process.execPath, ...words];
-    const python = shape.hasLibraries ? join(LIBRARIES, 'bin/python') : PYTHON;
+    const python = join(shape.libraries ?? CUDA, 'bin/python');
     const child = spawn('unshare', ['--mount', '--propagation', 'slave', ...enter], {
       env: { ...process.env, NBOS_TEST_PYTHON: python, NBOS_TEST_PRETEND: '1', ...env },
       stdio: ['ignore', 'pipe', 'pipe'],

@@ -25,11 +25,13 @@ export const REPLAY_FILE = 'gpu/replay.gpu';
 /** It needs the part gpu-libraries. */
 export const FRAMEWORKS_FILE = 'gpu/frameworks.gpu';
 
+/** It needs the part libraries-3.14. */
+export const TENSORFLOW_FILE = 'gpu/tensorflow.gpu';
+
+const OWN_RUNS = [GATE_FILE, TUTORIAL_FILE, REPLAY_FILE, FRAMEWORKS_FILE, TENSORFLOW_FILE];
+
 export const OTHER_FILES = readdirSync(join(PROJECT_ROOT, 'test'), { recursive: true })
   .map(String)
   .filter((path) => path.endsWith('.gpu.test.ts'))
   .map((path) => path.replace('.test.ts', ''))
-  .filter(
-    (name) =>
-      ![GATE_FILE, TUTORIAL_FILE, REPLAY_FILE, FRAMEWORKS_FILE, ...SHARING_FILES].includes(name),
-  );
+  .filter((name) => ![...OWN_RUNS, ...SHARING_FILES].includes(name));

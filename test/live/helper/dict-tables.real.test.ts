@@ -5,8 +5,8 @@ import * as assert from 'uvu/assert';
 import { PROJECT_ROOT, testWithPart } from '../../support/skip.ts';
 import { runPython } from './python.ts';
 
-const PYTHON = join(PROJECT_ROOT, '.cache', 'training', 'bin', 'python');
-const missing = existsSync(PYTHON) ? '' : 'Python 3.14 is missing: run .ci/install training';
+const PYTHON = join(PROJECT_ROOT, '.cache', 'libraries-3.14', 'bin', 'python');
+const missing = existsSync(PYTHON) ? '' : 'Python 3.14 is missing: run .ci/install libraries-3.14';
 
 testWithPart(test, missing, "Python 3.14 notices every change of a library's table", async () => {
   const argv = ['test/live/helper/table_cases.py', 'live/helper'].map((each) =>

@@ -6,21 +6,24 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { assertScenario } from '../../support/scenario-files.ts';
 import { PROJECT_ROOT, skipAloud, testWithPart } from '../../support/skip.ts';
-import { type Python, pythons, runPython } from './python.ts';
+import { type Python, pythons, runPython, TORCH_PYTHON } from './python.ts';
 
 const FOLDER = join(PROJECT_ROOT, 'test', 'live', 'helper');
 const SCENARIOS = join(FOLDER, 'kernel-scenarios');
 
 const found = await pythons();
+const [withTorch] = await pythons([TORCH_PYTHON]);
 
 testWithPart(test, found.length > 0 ? '' : 'no Python with ipykernel', 'a Python is here', () => {
   assert.ok(found.length > 0);
 });
 
-for (const python of found)
+for (const usual of found)
   for (const name of readdirSync(SCENARIOS).sort()) {
     const path = join(SCENARIOS, name);
     const scenario = readFileSync(path, 'utf8');
+    const lacksTorch = missingFor(scenario, usual).includes('torch');
+    const python = lacksTorch ? (withTorch ?? usual) : usual;
     // Its code is a syntax error, or lacks a built-in name, in an earlier Python.
     if (python.minor < Number(/^# from Python 3\.(\d+)$/m.exec(scenario)?.[1])) continue;
     const title = `${name.slice(0, -'.txt'.length)} on ipykernel ${python.ipykernel}`;

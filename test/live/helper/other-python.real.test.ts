@@ -6,11 +6,11 @@ import * as assert from 'uvu/assert';
 import { PROJECT_ROOT, testWithPart } from '../../support/skip.ts';
 import { runPython } from './python.ts';
 
-const PARTS = ['jupyter', 'libraries', 'training'];
+const PARTS = ['jupyter', 'libraries-3.14', 'old-pythons/3.11'];
 const PYTHONS = PARTS.map((part) => join(PROJECT_ROOT, '.cache', part, 'bin/python'));
 const missing = PYTHONS.every(existsSync)
   ? ''
-  : `no three Pythons (.ci/install ${PARTS.join(' ')})`;
+  : 'no three Pythons (.ci/install jupyter libraries-3.14 old-pythons)';
 
 const scenario = (first: string, other: string): string => `cell
 import sys; sys.path.append('/elsewhere')
@@ -40,8 +40,8 @@ testWithPart(test, missing, 'code of another Python waits, and returns with its 
     const pair = join(PROJECT_ROOT, 'test/live/helper/kernel_pair.py');
     const shown = await runPython(first, [pair, join(folder, 'scenario.txt')]);
     assert.match(shown, /^new 7 True$/m);
-    assert.match(shown, /Python was 3\.\d+\.\d+ and is 3\.12\.\d+/);
-    assert.match(shown, /`Net`, `answer`, `net` could not be loaded .* this is Python 3\.12/);
+    assert.match(shown, /Python was 3\.\d+\.\d+ and is 3\.14\.\d+/);
+    assert.match(shown, /`Net`, `answer`, `net` could not be loaded .* this is Python 3\.14/);
     assert.match(shown, /^NotCarriedError: the value of answer/m);
     assert.match(shown, /^back 42 5$/m);
   } finally {

@@ -1,8 +1,13 @@
 import { execFile } from 'node:child_process';
+import { join } from 'node:path';
 import { promisify } from 'node:util';
+import { PROJECT_ROOT } from '../../support/skip.ts';
 
 const run = promisify(execFile);
 const LIMIT_MS = 120_000;
+
+/** The default Python with PyTorch, which the `python3` of the tests lacks. */
+export const TORCH_PYTHON = join(PROJECT_ROOT, '.cache/cuda/bin/python');
 
 /** A Python with ipykernel, and which of the packages asked for it has. */
 export interface Python {
@@ -24,11 +29,11 @@ print(json.dumps({'path': sys.executable, 'minor': sys.version_info[1],
     'ipykernel': version('ipykernel'), 'packages': [n for n in names if version(n)]}))
 `;
 
-/** The interpreters that have ipykernel: NBOS_PYTHON, or else the user's and Debian's. */
-export async function pythons(): Promise<Python[]> {
+/** The interpreters that have ipykernel: NBOS_PYTHON, or else by default the user's and Debian's. */
+export async function pythons(commands = ['python3', '/usr/bin/python3']): Promise<Python[]> {
   const found = new Map<string, Python>();
   const chosen = process.env['NBOS_PYTHON'];
-  for (const command of chosen ? [chosen] : ['python3', '/usr/bin/python3']) {
+  for (const command of chosen ? [chosen] : commands) {
     const probed = await run(command, ['-c', PROBE]).catch(() => undefined);
     if (probed === undefined) continue;
     const python = JSON.parse(probed.stdout) as Python;

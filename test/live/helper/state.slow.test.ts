@@ -5,12 +5,18 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import { PROJECT_ROOT, testWithPart } from '../../support/skip.ts';
+import { TORCH_PYTHON } from './python.ts';
 import { parseScenarios, runScenario, type Scenario, Side } from './state-scenario.ts';
 
 const FOLDER = join(PROJECT_ROOT, 'test/live/helper/scenarios');
 const WORKER = join(PROJECT_ROOT, 'test/live/helper/state_worker.py');
 /** NBOS_PYTHON, else the first of these that has what a scenario needs */
-const PYTHONS = [process.env['NBOS_PYTHON'] ?? 'python3', 'python3', '/usr/bin/python3'];
+const PYTHONS = [
+  process.env['NBOS_PYTHON'] ?? 'python3',
+  'python3',
+  TORCH_PYTHON,
+  '/usr/bin/python3',
+];
 
 const found = new Map<string, string>();
 

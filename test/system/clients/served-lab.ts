@@ -63,7 +63,7 @@ check(
     await ann.waitForFunction(`[...document.querySelectorAll('.jupyter-matplotlib canvas')]
     .some((canvas) => canvas.getContext('2d').getImageData(5, 5, 1, 1).data.join() === '255,0,0,255')`);
   },
-  'lab-latest',
+  'jupyter',
 );
 
 check('the debugger stops at a breakpoint, and shows variables', async () => {
@@ -145,7 +145,7 @@ check(
     assert.is(await bob.getByRole('dialog').count(), 0);
     await bob.close();
   },
-  'lab-latest',
+  'jupyter',
 );
 
 check('a terminal holds no GPU, and outlives a reload and the gateway', async () => {
@@ -590,7 +590,7 @@ check(
     await choose(bob, 'File', 'Sign Out…');
     await bob.getByRole('button', { name: 'Sign out' }).waitFor();
   },
-  'lab-latest',
+  'jupyter',
 );
 
 check('signing out disconnects the terminals and kernels of that browser alone', async () => {
@@ -636,7 +636,7 @@ check('signing out disconnects the terminals and kernels of that browser alone',
 export function servedLabSuite(part: string) {
   const test = suite(`the JupyterLab of ${part} at the gateway`);
   const folder = join(PROJECT_ROOT, '.cache', part);
-  const hasNginx = part === 'lab-latest';
+  const hasNginx = part === 'jupyter';
   const missing = existsSync(folder)
     ? missingChromium || (hasNginx ? missingNginx || missingDebianJupyter : '')
     : `run .ci/install ${part}`;

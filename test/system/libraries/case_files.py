@@ -9,7 +9,10 @@ import pathlib
 import re
 
 FOLDER = pathlib.Path(__file__).resolve().parent / 'cases'
-FIELD = re.compile(r'^# (loaded|env|runs|classes|libraries|pins|known failure): *(.*)\n', re.M)
+FIELD = re.compile(
+    r'^# (loaded|env|runs|python|classes|libraries|pins|known failure): *(.*)\n', re.M)
+# The Python of the cases whose libraries have no build for that of .python-version.
+OLDER_PYTHON = '3.14'
 # Each cell runs in a new process, and alternating between two processes would hide lost state.
 MIN_CELLS = 3
 
@@ -21,6 +24,7 @@ class Case:
     loaded: tuple[str, ...]
     env: tuple[str, ...]
     is_nightly: bool
+    needs_older_python: bool
     classes: list[str]
     libraries: list[str]
     pins: str
@@ -57,10 +61,12 @@ def read_case(name, text):
         raise ValueError(f'{name} needs a line "# classes:" or "# libraries:"')
     if fields.get('runs', ['nightly']) != ['nightly']:
         raise ValueError(f'{name}: "# runs:" takes only the word nightly, once')
+    if fields.get('python', [OLDER_PYTHON]) != [OLDER_PYTHON]:
+        raise ValueError(f'{name}: "# python:" takes only {OLDER_PYTHON}, once')
     return Case(
         name, cells, tuple(fields.get('loaded', ())), tuple(fields.get('env', ())),
-        'runs' in fields, classes, sorted(libraries), ' '.join(fields.get('pins', ())),
-        ' '.join(fields.get('known failure', ())))
+        'runs' in fields, 'python' in fields, classes, sorted(libraries),
+        ' '.join(fields.get('pins', ())), ' '.join(fields.get('known failure', ())))
 
 
 if __name__ == '__main__':

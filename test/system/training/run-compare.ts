@@ -11,11 +11,11 @@ export const missingTraining = existsSync(PYTHON)
   : `${PYTHON} is not there (.ci/install training)`;
 
 /** Debian's Python 3.11, whose garbage collector crashes on cycles that later versions survive. */
-export const OLD_PYTHON = join(PROJECT_ROOT, '.cache/cuda/bin/python');
+export const OLD_PYTHON = join(PROJECT_ROOT, '.cache/old-pythons/3.11/bin/python');
 
 export const missingOldPython = existsSync(OLD_PYTHON)
   ? ''
-  : `${OLD_PYTHON} is not there (.ci/install cuda)`;
+  : `${OLD_PYTHON} is not there (.ci/install old-pythons)`;
 
 /** The lines that compare.py prints. Rejects with them when a program differs. */
 export function compare(words: readonly string[], python = PYTHON): Promise<string[]> {

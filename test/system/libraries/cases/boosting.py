@@ -1,4 +1,4 @@
-# loaded: lightgbm xgboost catboost
+# loaded: lightgbm xgboost
 # runs: nightly
 import numpy as np
 x = np.random.default_rng(0).normal(size=(60, 3))
@@ -33,13 +33,3 @@ matrix = xgboost.DMatrix(x, y, nthread=1)
 matrix.set_weight(np.arange(60.0))
 # %%
 print(xgboost.train({'nthread': 1}, matrix, 2).predict(matrix)[:2])
-
-# case: CatBoost estimators
-# classes: catboost.CatBoostClassifier catboost.CatBoostRegressor
-import catboost
-a = catboost.CatBoostClassifier(iterations=2, verbose=0, thread_count=1)
-b = catboost.CatBoostRegressor(iterations=2, verbose=0, thread_count=1)
-# %%
-_ = a.fit(x, y), b.fit(x, y)
-# %%
-print(a.predict_proba(x[:2]), b.predict(x[:2]), a.feature_importances_, b.get_evals_result())

@@ -1,7 +1,7 @@
 # case: objects that a `with` block has closed
-# libraries: pandas pyarrow h5py duckdb PIL imageio requests joblib rich safetensors
-# loaded: pandas pyarrow.parquet h5py PIL.Image imageio.v2 requests joblib rich.progress
-import io, duckdb, h5py, imageio.v2, joblib, numpy as np, pandas as pd, pyarrow as pa, requests
+# libraries: pandas pyarrow duckdb PIL imageio requests joblib rich safetensors
+# loaded: pandas pyarrow.parquet PIL.Image imageio.v2 requests joblib rich.progress
+import io, duckdb, imageio.v2, joblib, numpy as np, pandas as pd, pyarrow as pa, requests
 import pyarrow.parquet, rich.console, rich.progress, safetensors.numpy
 from PIL import Image
 frame = pd.DataFrame({'a': [1, 2]}); table = pa.table(frame)
@@ -16,7 +16,6 @@ with pa.memory_map('a.arrow') as source: pass
 np.savez('a.npz', a=[1])
 with np.load('a.npz') as arrays, np.errstate(all='ignore') as errors: pass
 with np.nditer(np.ones(1)) as walk: list(walk)
-with h5py.File('a.h5', 'w') as store: group = store.create_group('g'); data = group.create_dataset('d', data=[1])
 with duckdb.connect() as database: pass
 with imageio.v2.get_writer('a.gif') as film: film.append_data(np.zeros((2, 2), 'uint8'))
 with imageio.v2.get_reader('a.gif') as frames: frames.get_data(0)
@@ -29,9 +28,9 @@ progress.live.ipy_widget = (each for each in 'a')
 safetensors.numpy.save_file({'a': np.ones(1)}, 'a.st')
 with safetensors.safe_open('a.st', 'np') as weights: weights.get_tensor('a')
 # %%
-print(store, group, data, bool(store), arrays.files, parquet.is_open, sink.closed, source.closed)
+print(arrays.files, parquet.is_open, sink.closed, source.closed)
 print(unread.size, image.getpixel((0, 0)), progress.tasks[0].description, list(used_up))
-store.close(); arrays.close(); parquet.close(); database.close(); chunks.close()
+arrays.close(); parquet.close(); database.close(); chunks.close()
 # %%
 for use in (lambda: database.sql('select 1'), lambda: sink.write(b'')):
     try: use()

@@ -37,6 +37,7 @@ run.finish(); print(run.project, other.project, wandb.run, table.data, list(arti
 # case: persistent client of Chroma
 # classes: chromadb.ClientAPI chromadb.Collection
 # loaded: chromadb
+# python: 3.14
 import chromadb
 client = chromadb.PersistentClient('db')
 texts = client.create_collection('texts')

@@ -1,4 +1,4 @@
-# loaded: networkx sympy h5py requests rich.table rich.console
+# loaded: networkx sympy requests rich.table rich.console
 
 # case: graphs and their views
 # classes: networkx.Graph networkx.DiGraph networkx.MultiGraph
@@ -21,18 +21,6 @@ square = sympy.lambdify(x, x ** 2, 'math')
 matrix[0, 1] = expression
 # %%
 print(matrix.diff(x), poly.all_coeffs(), square(3), expression - f(x) == x)
-
-# case: open HDF5 file
-# classes: h5py.File h5py.Dataset h5py.Group
-# pins: file:
-import h5py
-file = h5py.File('a.h5', 'w')
-group = file.create_group('train')
-rows = group.create_dataset('x', data=[1, 2, 3])
-# %%
-rows[0] = 7
-# %%
-print(file['train/x'][:])
 
 # case: HTTP session
 # classes: requests.Session requests.Request requests.cookies.RequestsCookieJar

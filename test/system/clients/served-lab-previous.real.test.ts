@@ -3,5 +3,5 @@
 // needs-debugger
 import { servedLabSuite } from './served-lab.ts';
 
-const test = servedLabSuite('lab-latest');
+const test = servedLabSuite('lab-previous');
 test.run();
