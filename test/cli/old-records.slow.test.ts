@@ -33,6 +33,7 @@ const RELEASES = [
   '06108c82',
   'd17c6638',
   '3dbb4ef8',
+  '64d6b1c2',
 ];
 const OTHERWISE =
   /^From the record alone, because this version's scheduler does not reproduce the run\./m;
@@ -138,7 +139,7 @@ for (const release of RELEASES) {
   test(`${release}: a run that re-simulates differently is shown from its stored record`, () =>
     inFolder(async (dir) => {
       const run = copied(dir, release, 'simulated');
-      edit(join(run, 'run.json'), /"hosts": 4/, '"hosts": 5');
+      edit(join(run, 'run.json'), /^ {4}"hosts": 4/m, '    "hosts": 5');
       assert.match((await explainsAsRecorded(run, '--trace', trace)).text, OTHERWISE);
       assert.match(await showsAsRecorded(run, false, trace), OTHERWISE);
 
@@ -268,7 +269,7 @@ test('a long record is divided into parts, and each cell counts once', () =>
     assert.ok(Math.abs(totals.heldGpuHours / summary.bound_gpu_hours - 1) < 0.01);
   }));
 
-for (const release of ['19b1e0f4', '06108c82', 'd17c6638', '3dbb4ef8'])
+for (const release of ['19b1e0f4', '06108c82', 'd17c6638', '3dbb4ef8', '64d6b1c2'])
   test(`${release}: a run on shared GPUs, of a trace with their memory, opens as recorded`, () =>
     inFolder(async (dir) => {
       const trace = dataFile(`releases/${release}/recorded-class`);

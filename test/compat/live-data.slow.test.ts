@@ -24,8 +24,10 @@ import {
   GPU_COSTS,
   LAB_SETTING,
   LAB_WORKSPACE,
+  notebookWith,
   RENTING,
   SECRET,
+  type SharedNotebook,
   type SiteFacts,
   surfaceOf,
   VOTER_STATE,
@@ -100,6 +102,27 @@ async function assertClosedNotebook(site: Site, path: string) {
   const { reply } = await client.run('%undo shutdown-1');
   assert.is(reply['status'], 'ok', String(reply['evalue']));
   await assertVariables(site, system.token, kernel.id);
+}
+
+/** Checks the formats that came with merged saves. */
+async function assertSharedNotebook(site: Site, { path, metadata, kernel, msgId }: SharedNotebook) {
+  const textOf = async (route: string): Promise<string> => (await get(site, route)).text();
+  assert.match(await textOf(`/nbos/kernels/${kernel}/cells/${msgId}`), 'unsaved 42');
+  assert.match(
+    await textOf('/nbos/interventions'),
+    `"interrupt","user":"ann","kernel":"${kernel}"`,
+  );
+  // Only the record of ann's reading tells that she has deleted `b`, and has never seen `c`.
+  await fetch(`${site.system.url}/api/contents/${path}`, {
+    method: 'PUT',
+    headers: { authorization: `token ${site.token}` },
+    body: JSON.stringify(notebookWith(['a'], metadata)),
+  });
+  const { cells } = JSON.parse(readFileSync(join(site.folder, 'workspace', path), 'utf8'));
+  assert.equal(
+    cells.map(({ id }: { id: string }) => id),
+    ['a', 'c'],
+  );
 }
 
 /** Checks the formats that came with jobs. */
@@ -201,6 +224,7 @@ for (const release of readdirSync(RELEASES).filter((each) =>
         const voter = await GatewayVoter.open(join(site.folder, 'voter'));
         assert.equal(voter.kept(), VOTER_STATE);
         if (site.closed !== undefined) await assertClosedNotebook(site, site.closed);
+        if (site.shared !== undefined) await assertSharedNotebook(site, site.shared);
         if (site.job !== undefined) await assertFormatsOfJobs(site);
         if (site.single === undefined) return;
 

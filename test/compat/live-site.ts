@@ -21,6 +21,23 @@ export interface SiteFacts {
   readonly rented?: string;
   /** The path of an administrator's notebook whose kernel was shut down. */
   readonly closed?: string;
+  /** A notebook of ann's that she has read, and whose cell an administrator has interrupted. */
+  readonly shared?: SharedNotebook;
+}
+
+export interface SharedNotebook {
+  readonly path: string;
+  /** The metadata of ann's reading, which had the cells `a` and `b`. The file also has `c`. */
+  readonly metadata: object;
+  readonly kernel: string;
+  /** The request of the interrupted cell, whose output no page has saved. */
+  readonly msgId: string;
+}
+
+/** The body that saves a notebook with a raw cell for each id. */
+export function notebookWith(ids: readonly string[], metadata: object = {}): object {
+  const cells = ids.map((id) => ({ id, cell_type: 'raw', source: id, metadata: {} }));
+  return { type: 'notebook', content: { nbformat: 4, nbformat_minor: 5, metadata, cells } };
 }
 
 /** Starts a gateway that rents one machine. The path of its program follows. */

@@ -27,8 +27,10 @@ import {
   LAB_SETTING,
   LAB_WORKSPACE,
   LIFE_DAYS,
+  notebookWith,
   RENTING,
   SECRET,
+  type SharedNotebook,
   type SiteFacts,
   surfaceOf,
   VOTER_STATE,
@@ -111,6 +113,25 @@ async function closeNotebook(): Promise<string> {
   await send(system.token, 'PUT', `/api/contents/${path}`, { type: 'notebook', content });
   await send(system.token, 'DELETE', `/api/kernels/${await notebook(system.token, path)}`, {});
   return path;
+}
+
+/** Fills the formats that came with merged saves. */
+async function shareNotebook(token: string, path: string): Promise<SharedNotebook> {
+  const file = `/api/contents/${path}`;
+  await send(token, 'PUT', file, notebookWith(['a', 'b']));
+  const read = await fetch(system.url + file, { headers: { authorization: `token ${token}` } });
+  const { metadata } = ((await read.json()) as { content: { metadata: object } }).content;
+  await send(system.token, 'PUT', file, notebookWith(['a', 'b', 'c']));
+  const kernel = await notebook(token, path, ['import time']);
+  const client = await NotebookClient.open(system.url, token, kernel);
+  const code = 'print("unsaved", 6 * 7, flush=True); time.sleep(3600)';
+  const { done } = client.execute(code, { metadata: { cellId: 'long' } });
+  await client.printed('unsaved 42');
+  await send(system.token, 'POST', `/api/kernels/${kernel}/interrupt`, {});
+  await done;
+  client.close(true);
+  const cells = await system.json<{ msgId: string }[]>(`/nbos/kernels/${kernel}/cells`);
+  return { path, metadata, kernel, msgId: cells.at(-1)!.msgId };
 }
 
 /** Fills the formats that came with jobs. Returns the id of the job. */
@@ -227,6 +248,8 @@ try {
   const kept = hasJobs ? ['number = 41', '%keep early'] : [];
   const ann = await notebook(token, `${home}ann.ipynb`, [...kept, ...CELLS]);
   const closed = hasExec ? { closed: await closeNotebook() } : {};
+  const merges = existsSync(join(checkout, 'dist/live/gateway/contents/last-seen-versions.js'));
+  const shared = merges ? { shared: await shareNotebook(token, `${home}shared.ipynb`) } : {};
   const surface = await surfaceOf(system, admin);
   const job = hasJobs ? { job: await runJob(token) } : {};
   const kernels = { admin, ann, ...(hasUpkeep ? { archived: await keepUp() } : {}) };
@@ -246,6 +269,7 @@ try {
     ...single,
     ...rented,
     ...closed,
+    ...shared,
   };
   writeFileSync(join(site, 'facts.json'), JSON.stringify(facts));
   gateway.kill('SIGTERM');

@@ -75,6 +75,13 @@ const RELEASES = {
     atEnd: 50.09,
     compared: [15.37, 21.37],
   },
+  '64d6b1c2': {
+    cells: 24,
+    provisioned: 50.38,
+    bound: 11.49,
+    atEnd: 50.09,
+    compared: [15.37, 21.37],
+  },
 };
 
 /** A copy of what `record-simulator.ts` had a release write. */
@@ -171,6 +178,7 @@ for (const [release, expected] of Object.entries(RELEASES)) {
       '06108c82',
       'd17c6638',
       '3dbb4ef8',
+      '64d6b1c2',
     ].includes(release);
     for (const page of [run, comparison, experiment])
       assert.is(page.includes('An earlier release'), !isCorrected);
@@ -265,6 +273,7 @@ for (const release of [
   '06108c82',
   'd17c6638',
   '3dbb4ef8',
+  '64d6b1c2',
 ])
   test(`${release}: the columns of every CSV file keep their order`, async () => {
     const cwd = storedBy(release);

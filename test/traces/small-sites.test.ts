@@ -151,7 +151,7 @@ test("the recorder's heartbeats and repeated files count once", async () => {
   await refuses(() => loadTrace(later), 'trace-bad-value', /later.jsonl:5.*version 1/);
 });
 
-for (const release of ['1d5c794e', '19b1e0f4', '06108c82', 'd17c6638', '3dbb4ef8'])
+for (const release of ['1d5c794e', '19b1e0f4', '06108c82', 'd17c6638', '3dbb4ef8', '64d6b1c2'])
   test(`the logs of the recorder of ${release} are read`, async () => {
     const loaded = await loadTrace(dataFile(`releases/${release}/recorder/cells.jsonl`));
     assert.is(
