@@ -194,7 +194,7 @@ function inOrder(replicas: readonly { host: string }[]): string[] {
 /** The row of a kernel as it is now. The scheduler's view adds only what the gateway does not say. */
 function liveRow(kernel: KernelStatus, scheduled: DashboardNotebook | undefined): BareRow {
   const { id, user, replicas, executor, stateBytes, idleMs = 0, why } = kernel;
-  const { notebookState: state = { is: 'unknown' } } = kernel;
+  const { notebookState: state } = kernel;
   const hosts = inOrder(replicas);
   // After a move, no replica has run a cell yet.
   const lastHost = replicas.find((each) => each.id === executor)?.host ?? hosts[0] ?? '';

@@ -405,8 +405,6 @@ class RunningAgent implements Agent {
       ...(this.#grants && { grants: process.getuid?.() === 0 ? 'any-account' : 'own-account' }),
       hasContainers: this.#options.runtimes.hasContainers,
       openNetwork: this.#options.runtimes.openNetwork,
-      suspends: true,
-      checksNeed: true,
       knowsAskedGpus: true,
       ...(this.#options.setup && { describesSetup: true }),
       ...(this.#options.logReader && { offersLog: true }),

@@ -95,7 +95,7 @@ function view(more: Partial<DashboardView>): DashboardView {
 
 function status(hosts: HostStatus[], kernels: KernelStatus[] = []): SystemStatus {
   const gateway = { pid: 1, url: '', version: '', policy: 'notebookos', startedAt: '' };
-  return { gateway, hosts, kernels };
+  return { gateway, hosts, kernels, states: {} };
 }
 
 test('hostRows shows GPU models, and does not mark starting or retired hosts as lost', () => {
@@ -145,7 +145,7 @@ test('a notebook row shows the state, unsaved variables and hosts of its kernel'
   const kernels = [
     kernelStatus('a', { notebookState: { is: 'waiting', for: 'quota' }, why: 'over quota.' }),
     kernelStatus('b', { notebookState: { is: 'idle' }, gpus: 4, replicas, ...held }),
-    kernelStatus('c1234567890', { state: 'lost-quorum' }),
+    kernelStatus('c1234567890', { state: 'lost-quorum', notebookState: { is: 'unknown' } }),
     kernelStatus('d', { notebookState: { is: 'hibernated' }, ...held }),
   ];
   const notebooks = [opened('a', { state: { is: 'running' } }), opened('b'), opened('closed')];

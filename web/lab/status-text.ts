@@ -1,5 +1,5 @@
 import { gpusText } from '../../core/number-text.ts';
-import { isNotebookStalled, type NotebookState } from '../../core/status/notebook-state.ts';
+import { isNotebookStalled } from '../../core/status/notebook-state.ts';
 import { stateLabel } from '../../core/status/state-labels.ts';
 import { INTERVENTION_VERBS } from '../../live/protocol/api/admin-interventions.ts';
 import type { NotebookStatus } from '../../live/protocol/api/notebook-status.ts';
@@ -29,30 +29,14 @@ function hoursText(hours: number): string {
 
 /** Chooses the colour of the toolbar button's status dot: holding GPUs, waiting, or neither. */
 export function statusDotKind(status: NotebookStatus): 'holds' | 'waits' | 'none' {
-  if (isNotebookStalled(stateOf(status))) return 'waits';
+  if (isNotebookStalled(status.notebookState)) return 'waits';
   return status.gpus.held > 0 ? 'holds' : 'none';
-}
-
-/** Gateways of earlier versions send only the coarse `state`. */
-function stateOf({
-  notebookState,
-  state,
-  waitsForHost,
-  waitsForMemory,
-  gpus,
-}: NotebookStatus): NotebookState {
-  if (notebookState !== undefined) return notebookState;
-  if (waitsForHost || waitsForMemory)
-    return { is: 'waiting', for: waitsForHost ? 'host' : 'memory' };
-  return state === 'waiting'
-    ? { is: state, for: gpus.asked > 0 ? 'gpus' : 'kernel' }
-    : { is: state };
 }
 
 /** JupyterLab itself shows whether a kernel runs or idles, so the button then shows its GPUs. */
 function buttonText(status: NotebookStatus): string {
   const { held, asked, each, isShared } = status.gpus;
-  const state = stateOf(status);
+  const state = status.notebookState;
   if (isNotebookStalled(state)) return stateLabel(state, asked);
   if (held > 0) return isShared ? 'On a shared GPU' : `Holding ${gpusText(held)}`;
   if (state.is !== 'running' && state.is !== 'idle' && state.is !== 'parked')

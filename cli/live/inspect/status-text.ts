@@ -39,7 +39,7 @@ export function statusText(status: SystemStatus, showsRaft = false): string {
   ])
     parts.push(`${what} ${advice}\n`);
   const rows = [...kernels, ...(status.closing ?? [])];
-  const totals = stateTotalsOf(status.states ?? {}).map(({ count, word }) => `${count} ${word}`);
+  const totals = stateTotalsOf(status.states).map(({ count, word }) => `${count} ${word}`);
   if (totals.length > 0) parts.push(`${totals.join(', ')}\n`);
   parts.push(rows.length === 0 ? 'no kernels\n' : kernelsText(rows));
   if (status.waitingJobs) parts.push(`waiting jobs: ${status.waitingJobs}; nbos jobs says why\n`);
@@ -143,10 +143,9 @@ export function kernelsText(kernels: readonly KernelStatus[]): string {
   return textTable(header, rows, { right: [5, 6] });
 }
 
-function stateColumn({ notebookState, state, slept }: KernelStatus): string {
-  // A gateway of an earlier version sends only `state`.
-  const text = notebookState === undefined ? state : notebookStateText(notebookState);
-  return slept && notebookState?.is !== 'saving' ? `${text} (${slept.cause})` : text;
+function stateColumn({ notebookState, slept }: KernelStatus): string {
+  const text = notebookStateText(notebookState);
+  return slept && notebookState.is !== 'saving' ? `${text} (${slept.cause})` : text;
 }
 
 /** The `store` column: whether the kernel's state would survive the loss of all its hosts. */
@@ -168,7 +167,7 @@ function queueText({ queue, replicas, notebookState }: KernelStatus): string {
   const running = queue.filter(({ state }) => state === 'running').length;
   const waiting = queue.filter(({ state }) => state === 'waiting');
   const parts: string[] = [];
-  const isHeld = notebookState !== undefined && isNotebookStalled(notebookState);
+  const isHeld = isNotebookStalled(notebookState);
   if (running > 0) parts.push(`${running} ${STATE_LABELS[isHeld ? notebookState.is : 'running']}`);
   if (waiting.length > 0) {
     const { reason, brief = `waiting: ${reason}`, sinceMs } = waiting[0]!;

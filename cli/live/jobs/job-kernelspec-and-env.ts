@@ -2,7 +2,6 @@ import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import type { AdminClient } from '../../../live/client/admin-client.ts';
-import { HttpFailure } from '../../../live/client/http-errors.ts';
 import type { JobRequest } from '../../../live/gateway/index.ts';
 import { inheritableShellVariables } from '../../../live/protocol/grants/shell-variables.ts';
 import { machineBootId } from '../../../util/files/machine-id.ts';
@@ -44,11 +43,8 @@ export async function chooseJobKernelspec(
 export async function shellEnvForJob(
   client: Pick<AdminClient, 'json'>,
 ): Promise<Record<string, string> | undefined> {
-  const gateway = await client.json<{ id: string }>('/nbos/machine').catch((error: unknown) => {
-    // A gateway of 0.8.0 has no such route, and takes no variables of a shell.
-    if (!(error instanceof HttpFailure) || error.httpStatus !== 404) throw error;
-  });
-  return gateway?.id === machineBootId() ? inheritableShellVariables(process.env) : undefined;
+  const gateway = await client.json<{ id: string }>('/nbos/machine');
+  return gateway.id === machineBootId() ? inheritableShellVariables(process.env) : undefined;
 }
 
 /** The kernelspec that a notebook names; '' for the usual ones. */

@@ -64,7 +64,6 @@ export async function carryOverTrust(
   const body = { from: condition && hashOf(condition), to: hashOf(now) };
   const [isSigned] = await Promise.all([
     sign(condition ? [condition, now] : [now]),
-    // Gateways up to 0.8.0 lack this route.
     succeeds(client.send('/nbos/trust', { method: 'POST', body })),
   ]);
   return isSigned || !now.needsTrust;

@@ -61,13 +61,13 @@ export const HOST_CONSISTENCY_CHECK: DoctorCheck = {
     const client = new AdminClient(gateway!);
     const known = (await client.status()).hosts;
     if (known.filter(({ up }) => up).length < 2) return differencesTold(known);
-    // A gateway before 0.7.0 lacks the route, and only administrators may use it.
+    // Only administrators may use the route.
     const hosts = await client.compareHosts().catch((error: Error) => error);
     if (hosts instanceof Error)
       return [
         warningResult(
           `the hosts were not compared: ${hosts.message}`,
-          'Run this as an administrator, with a gateway of version 0.7.0 or later.',
+          'Run this as an administrator.',
         ),
       ];
     const told = differencesTold(hosts);

@@ -22,8 +22,8 @@ export interface SystemStatus {
   user?: { id: string; admin: boolean };
   /** the caller logged in through OpenID, and can create tokens at /nbos/account */
   hasAccount?: boolean;
-  /** the rows of `kernels` and `closing`, counted by `notebookState.is`; absent before 0.9.0 */
-  states?: StateCounts;
+  /** the rows of `kernels` and `closing`, counted by `notebookState.is` */
+  states: StateCounts;
   /** Counts of all users' kernels. `waiting` includes suspended ones, and `idle` parked ones. */
   totals?: Record<'running' | 'waiting' | 'idle' | 'asleep', number>;
   /** kernels that were shut down, and whose variables are kept for reopening; not in `totals` */
@@ -127,8 +127,8 @@ export interface KernelStatus {
   path: string;
   /** Jupyter's execution state, `asleep` or `lost-quorum` */
   state: string;
-  /** what the pages and the terminal show; absent before 0.9.0 */
-  notebookState?: NotebookState;
+  /** what the pages and the terminal show */
+  notebookState: NotebookState;
   /** why the kernel waits or is suspended, in sentences; otherwise absent */
   why?: string;
   /** id of the replica that runs the current cell or ran the latest; '' before the first cell */

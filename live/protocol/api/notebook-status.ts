@@ -86,8 +86,8 @@ export type NotebookControlReply =
 
 /** A kernel's state, GPUs and variables, as reported to the kernel's own notebook. */
 export interface NotebookStatus {
-  /** what the toolbar shows; absent before 0.9.0 */
-  notebookState?: NotebookState;
+  /** what the toolbar shows */
+  notebookState: NotebookState;
   /** `notebookState` in fewer kinds */
   state: 'starting' | 'idle' | 'waiting' | 'running' | 'suspended' | 'hibernated';
   /** why the first cell in the kernel's queue is waiting or suspended; '' if it is neither */

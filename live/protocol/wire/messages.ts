@@ -570,9 +570,6 @@ export interface AgentHello {
   hasContainers?: boolean | undefined;
   /** The Docker network of kernels, if containers can reach each other on it. */
   openNetwork?: string | undefined;
-  /** Always true, as is `checksNeed`. Only a gateway of 0.8.0 reads them. */
-  suspends?: boolean;
-  checksNeed?: boolean;
   /** Always true. The gateway refuses an agent without it as too old. */
   knowsAskedGpus?: boolean;
   /** The agent answers `describe-setup`. Absent with containers. */

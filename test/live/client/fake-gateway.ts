@@ -34,6 +34,7 @@ export function kernelStatus(id: string, more: Partial<KernelStatus> = {}): Kern
     spec: 'python3',
     path: '',
     state: 'idle',
+    notebookState: { is: 'idle' },
     executor: '',
     replicas: [],
     unreplicated: [],
@@ -51,6 +52,7 @@ export class FakeGateway {
   readonly asked: Asked[] = [];
   status: SystemStatus = {
     gateway: { pid: 1, url: '', version: '0', policy: 'notebookos', startedAt: '2026-01-01' },
+    states: {},
     hosts: [
       {
         id: 'h1',

@@ -361,8 +361,6 @@ export class FakeAgents {
       ...gpus,
       kernels,
       store: this.hasStore ? 'shelf:' : 'none',
-      suspends: true,
-      checksNeed: true,
       knowsAskedGpus: true,
       describesSetup: !this.isOld,
       hasSimulatedGpus: this.#realGpus === undefined,

@@ -172,7 +172,7 @@ export class FakeAdmin implements AdminService {
 
   status() {
     const gateway = { pid: 1, url: '', version: '0', policy: 'notebookos', startedAt: '' };
-    return { gateway, hosts: [], kernels: [] };
+    return { gateway, hosts: [], kernels: [], states: {} };
   }
 
   async migrate(): Promise<never> {
