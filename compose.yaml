@@ -51,6 +51,7 @@ services:
     environment:
       NBOS_DIR: ${NBOS_DIR:-/srv/nbos}
       NBOS_PORT: ${NBOS_PORT:-8888}
+      NBOS_KERNEL_PYTHON: ${NBOS_KERNEL_PYTHON:-}
       ALERT_WEBHOOK: ${ALERT_WEBHOOK:-}
     volumes:
       - ./live/compose:/compose:ro
@@ -58,11 +59,12 @@ services:
 
   # Only builds the image. The agent starts the kernels' containers.
   kernel-image:
-    image: notebookos/kernel:compose
+    image: notebookos/kernel:compose-${NBOS_KERNEL_PYTHON:-3.15}
     pull_policy: never
     build:
       context: live/image
       args:
+        PYTHON: ${NBOS_KERNEL_PYTHON:-3.15}
         PACKAGES: ${NBOS_PACKAGES:-}
         DEBIAN_PACKAGES: ${NBOS_DEBIAN_PACKAGES:-}
     command: ["true"]

@@ -449,12 +449,14 @@ function addImageGroup(program: CommandParser): void {
         engine: stringOption(
           'unix:///PATH or tcp://HOST:PORT (default: $DOCKER_HOST, else the usual one)',
         ),
-        tag: stringOption('name of the image (default notebookos/kernel:1)'),
+        tag: stringOption(
+          'name of the image (default notebookos/kernel:2, with Python 3.15; :1, with Python 3.11, if the engine has only that)',
+        ),
         base: stringOption('Debian base image (default debian:bookworm-slim)'),
         bootstrap: booleanOption(
           'make the base by debootstrap, where no registry can be reached (root)',
         ),
-        torch: booleanOption('add PyTorch with CUDA, and name the image notebookos/torch:1'),
+        torch: booleanOption('add PyTorch with CUDA, and name the image notebookos/torch'),
         slim: booleanOption('leave out the C++ compiler, which torch.compile needs'),
       },
       async (given) => (await import('./image-actions.ts')).buildKernelImage(given),

@@ -1,6 +1,6 @@
 import { NbosError } from '../../core/errors.ts';
-import { createEngineClient, DEFAULT_IMAGE, type DockerSettings } from '../../live/agent/index.ts';
-import { buildImage, findImage, TORCH_IMAGE } from '../../live/launch/image/build.ts';
+import { createEngineClient, type DockerSettings, findStockImage } from '../../live/agent/index.ts';
+import { buildImage, findImage, usualImageOf } from '../../live/launch/image/build.ts';
 import { interruptController } from '../../util/async/ctrl-c-controller.ts';
 import {
   getString,
@@ -16,15 +16,17 @@ const IMAGE = /^[a-z0-9][a-z0-9._/:-]*:[A-Za-z0-9_][A-Za-z0-9_.-]*$/;
 /** `nbos image build`: builds the kernel image, unless it is up to date. */
 export async function buildKernelImage(given: ParsedArguments): Promise<void> {
   const torch = isFlagSet(given, 'torch');
-  const tag = getString(given, 'tag') ?? (torch ? TORCH_IMAGE : DEFAULT_IMAGE);
-  if (!IMAGE.test(tag))
-    throw new NbosError('usage', `--tag: expected NAME:TAG in lower case, found "${tag}"`);
+  const named = getString(given, 'tag');
+  if (named !== undefined && !IMAGE.test(named))
+    throw new NbosError('usage', `--tag: expected NAME:TAG in lower case, found "${named}"`);
   const base = getString(given, 'base') || undefined;
   const bootstrap = isFlagSet(given, 'bootstrap');
   if (bootstrap && base !== undefined)
     throw new NbosError('usage', '--bootstrap makes the base: leave --base out');
+  const engine = createEngineClient(getString(given, 'engine') ?? '', process.env);
+  const tag = named ?? (await usualImageOf(engine, torch));
   const { id, built } = await buildImage({
-    engine: createEngineClient(getString(given, 'engine') ?? '', process.env),
+    engine,
     tag,
     base,
     bootstrap,
@@ -42,9 +44,9 @@ export async function buildImageIfMissing(
   { engine, image }: DockerSettings,
   output: ParsedArguments,
 ): Promise<boolean> {
-  if (image !== DEFAULT_IMAGE && image !== TORCH_IMAGE) return false;
+  if (findStockImage(image) === undefined) return false;
   if ((await findImage(createEngineClient(engine, process.env), image)) !== undefined) return false;
   const quiet = output['quiet'] || output['json'];
-  await buildKernelImage({ engine, torch: image === TORCH_IMAGE, quiet });
+  await buildKernelImage({ engine, tag: image, quiet });
   return true;
 }

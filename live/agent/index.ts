@@ -4,7 +4,12 @@ export { startAgent } from './agent.ts';
 export type { Agent, OfferedResources, PeerListenAddress } from './agent-options.ts';
 export { BrokenDriverGpuAccess, findGpusOrLastKnown } from './broken-gpu-driver.ts';
 export { raiseAgentPriority } from './container/agent-priority.ts';
-export { DEFAULT_IMAGE, KERNEL_ARGV } from './container/container-constants.ts';
+export {
+  DEFAULT_IMAGE,
+  findStockImage,
+  KERNEL_ARGV,
+  STOCK_IMAGES,
+} from './container/container-constants.ts';
 export { bindMountOf, containerCreateOptions } from './container/container-create-options.ts';
 export { containerLogTail, demuxDockerLog } from './container/container-exit.ts';
 export { chownToContainerUser } from './container/container-state-folder.ts';

@@ -15,7 +15,11 @@ import { isIPv6 } from 'node:net';
 import { dirname } from 'node:path';
 import { listeningOf } from './listening.mjs';
 
-const { NBOS_DIR, NBOS_PORT, ALERT_WEBHOOK } = process.env;
+const { NBOS_DIR, NBOS_PORT, NBOS_KERNEL_PYTHON, ALERT_WEBHOOK } = process.env;
+/** The image that the service `kernel-image` builds. */
+const IMAGE = `notebookos/kernel:compose-${NBOS_KERNEL_PYTHON || '3.15'}`;
+/** Matches the images that Compose has built. Before 0.10.0, the name had no Python version. */
+const COMPOSE_IMAGE = /notebookos\/kernel:compose(?:-([\d.]+))?(?=")/g;
 /** The uid and gid of the gateway and of kernels. */
 const USER = 1000;
 const GATEWAY_SCRIPTS = [
@@ -27,7 +31,7 @@ const GATEWAY_SCRIPTS = [
 ];
 const FIRST_SITE = {
   store: 'file:/store',
-  docker: { image: 'notebookos/kernel:compose', network: 'nbos' },
+  docker: { image: IMAGE, network: 'nbos' },
   gateway: { host: '127.0.0.1', listen: '127.0.0.1:7400' },
   agents: { join: ['127.0.0.1:7400'] },
 };
@@ -47,8 +51,21 @@ function provideSecret(path) {
   return provide(path, randomBytes(24).toString('hex'));
 }
 
+/** A site keeps its image, and so its Python, until the operator sets NBOS_KERNEL_PYTHON. */
+function applyKernelPython(text) {
+  const [other, python = '3.11'] =
+    [...text.matchAll(COMPOSE_IMAGE)].find(([name]) => name !== IMAGE) ?? [];
+  if (other === undefined) return;
+  if (NBOS_KERNEL_PYTHON) write('config/site.json', text.replace(COMPOSE_IMAGE, IMAGE));
+  else
+    console.error(
+      `Kernels keep ${other}. To rebuild their image, put NBOS_KERNEL_PYTHON=${python} into .env.`,
+    );
+}
+
 function provideSite() {
   const text = provide('config/site.json', `${JSON.stringify(FIRST_SITE, null, 2)}\n`);
+  applyKernelPython(text);
   try {
     return JSON.parse(text);
   } catch ({ message }) {

@@ -1,6 +1,8 @@
 # The image that kernels run in: Python with ipykernel, NumPy, pandas, Matplotlib and pip, the usual
 # tools of a terminal, and no code of NotebookOS. User 1000 has a name, since programs ask who they
-# run as. Another Python version would hide the packages that users have installed in their homes.
+# run as.
+#
+#   docker build --build-arg PYTHON=3.15 -t notebookos/kernel:2 live/image
 ARG BASE=debian:bookworm-slim
 FROM ${BASE}
 RUN apt-get update -q \
@@ -18,17 +20,19 @@ RUN if [ -n "${COMPILER}" ]; then apt-get update -q \
  && DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends ${COMPILER} \
  && rm -rf /var/lib/apt/lists/* /var/cache/apt/* /usr/share/doc/* /usr/share/man/*; fi
 # The certificates for a mirror of PyPI are optional, but COPY needs one file that exists.
-COPY Dockerfile pip-cert.pe[m] /opt/nbos/
+COPY install-python pip-cert.pe[m] /opt/nbos/
 ARG PIP_CERT
 ARG PIP_INDEX_URL
-# With an old NumPy, a user's `%pip install` would replace it under the running kernel. The versions
-# are pinned because each host builds its own image, and saved variables move between hosts.
-RUN PIP_BREAK_SYSTEM_PACKAGES=1 pip install --no-cache-dir \
-    ipykernel==7.4.0 ipython==9.19.1 numpy==2.4.6 pandas==3.1.2 matplotlib==3.11.2
+# New sites pass 3.15. The default stays, so that an existing site's build command keeps its Python:
+# users' installed packages and saved functions belong to that version.
+ARG PYTHON=3.11
+LABEL org.notebookos.python=${PYTHON}
+ENV PATH=${PATH}:/opt/python/bin
+RUN sh /opt/nbos/install-python "${PYTHON}"
 # Exports and course links get an environment of their own, so that they upgrade no package of
 # kernels. Keep the versions in sync with live/launch/install/jupyterlab.ts.
 RUN python3 -m venv --system-site-packages --without-pip /opt/nbos/tools \
- && /opt/nbos/tools/bin/python -m pip install --no-cache-dir nbconvert==7.17.2 nbgitpuller==1.3.0 \
+ && /opt/nbos/tools/bin/python -m pip install --no-cache-dir nbconvert==7.18.0 nbgitpuller==1.3.0 \
  && ln -s /opt/nbos/tools/bin/jupyter-nbconvert /opt/nbos/tools/bin/gitpuller /usr/local/bin/
 # The operator's additions. Debian's come first, since pip may need them to compile a package.
 ARG DEBIAN_PACKAGES=""

@@ -3,7 +3,8 @@
 image:
   # The program; live/swarm/Dockerfile makes it.
   program: notebookos/nbos:1
-  # What kernels run in; `nbos image build` makes it. Agents pull it, if its name begins with a registry.
+  # What kernels run in. Agents pull it, if its name begins with a registry. `nbos image build` makes
+  # notebookos/kernel:2 with Python 3.15, for a new site, and notebookos/kernel:1 with Python 3.11.
   kernel: notebookos/kernel:1
   # The Docker engine beside each agent, which starts kernels; engine/Dockerfile makes it.
   engine: notebookos/engine:1

@@ -4,6 +4,7 @@ import type { Logger } from 'pino';
 import { z } from 'zod';
 import { NbosError } from '../../core/errors.ts';
 import {
+  DEFAULT_IMAGE,
   type DockerSettings,
   type GpuAccessControl,
   type InstalledSpecs,
@@ -14,6 +15,7 @@ import {
 } from '../agent/index.ts';
 import type { LimitOverrides } from '../options.ts';
 import { DOCKER_SETTING_DEFINITIONS, type SettingName, type Settings } from './settings.ts';
+import { readSiteFile } from './site-file.ts';
 import { mergeClusterSection } from './stored-settings.ts';
 import { statWorkspaceFolder } from './workspace-folder.ts';
 
@@ -56,10 +58,18 @@ export function resolveDockerSettings(
     );
   }
   const docker = mergeClusterSection('docker', given, before);
+  if (before === undefined && given.image === undefined && isOneMachineByFlags(given))
+    docker.image = DEFAULT_IMAGE;
   check('docker', docker.engine, ENGINE, 'unix:///PATH or tcp://HOST:PORT');
   check('container-user', docker.user, USER, 'UID:GID');
   check('workspace-mount', docker.mount, MOUNT, 'nfs:HOST:/PATH or volume:NAME');
   return docker;
+}
+
+/** False if another machine may read the same settings, and would then take `UNNAMED_IMAGE`. */
+function isOneMachineByFlags(given: Settings): boolean {
+  if ((given.join ?? given.listen ?? given['listen-after-invite']) !== undefined) return false;
+  return given.config === undefined || readSiteFile(given.config).hosts.docker === undefined;
 }
 
 function check(option: string, text: string, shape: RegExp, expected: string): void {

@@ -1,3 +1,4 @@
+import { DEFAULT_IMAGE } from '../agent/container/container-constants.ts';
 import { DEFAULT_DOCKER_SETTINGS } from '../agent/container/docker-settings.ts';
 
 /**
@@ -97,10 +98,14 @@ export const DOCKER_SETTING_DEFINITIONS = {
     'run kernels in containers; may name the engine (unix:///PATH, tcp://HOST:PORT), or none',
     { member: 'engine', stored: 'docker.engine' },
   ),
-  image: setting('text', 'image of kernels; nbos image build makes the usual one', {
-    default: image,
-    stored: 'docker.image',
-  }),
+  image: setting(
+    'text',
+    `image of kernels; a new site of nbos install or nbos up --docker gets ${DEFAULT_IMAGE}`,
+    {
+      default: image,
+      stored: 'docker.image',
+    },
+  ),
   network: setting('text', 'Docker network of kernels', {
     default: NONE_VALUE,
     whenDeleted: NONE_VALUE,

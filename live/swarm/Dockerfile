@@ -18,7 +18,7 @@ COPY --from=package /package /opt/notebookos
 
 # The gateway serves these static files at /lab, and runs none of their Python.
 FROM ${PIP_BASE} AS lab
-RUN pip install --no-deps --no-compile --target /lab jupyterlab==4.6.6 jupyterlab_widgets==3.0.17 \
+RUN pip install --no-deps --no-compile --target /lab jupyterlab==4.7.1 jupyterlab_widgets==3.0.17 \
     plotly==7.3.0 anywidget==0.11.0 ipympl==0.10.0 jupyter_bokeh==4.1.0
 
 FROM files AS files-and-lab

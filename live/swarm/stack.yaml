@@ -3,7 +3,8 @@
 # It needs a Swarm (docker swarm init, docker swarm join), and the command nbos on one machine.
 #
 #   docker build -f live/swarm/Dockerfile -t notebookos/nbos:1 .   # in a checkout: on each node,
-#   docker build -t notebookos/kernel:1 live/image                 # or for a registry of yours
+#   export NBOS_KERNEL_IMAGE=notebookos/kernel:2                   # or for a registry of yours
+#   docker build --build-arg PYTHON=3.15 -t $NBOS_KERNEL_IMAGE live/image
 #   export NBOS_SECRETS=$HOME/nbos-secrets                         # never in a checkout
 #   nbos keys --data "$NBOS_SECRETS" --out "$NBOS_SECRETS"         # gateway.keys, agents.keys
 #   openssl rand -hex 24 > "$NBOS_SECRETS"/token                   # of the first administrator
@@ -16,6 +17,7 @@
 #
 # The gateway's volume is local to its node, so give the same NBOS_PLACE at every deployment. Without
 # it the gateway runs on any manager, and on another one it has no users, tokens or archived kernels.
+# Give the same NBOS_KERNEL_IMAGE too: without it, kernels use notebookos/kernel:1, with Python 3.11.
 #
 # /srv/notebooks must be the same files on all nodes, such as an NFS mount. Kernels and the gateway
 # run as user 1000:1000, so that each can change what the other has saved there.

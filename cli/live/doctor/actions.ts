@@ -2,7 +2,11 @@ import { existsSync } from 'node:fs';
 import { open } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
-import { createEngineClient, DEFAULT_DOCKER_SETTINGS } from '../../../live/agent/index.ts';
+import {
+  createEngineClient,
+  DEFAULT_DOCKER_SETTINGS,
+  type DockerSettings,
+} from '../../../live/agent/index.ts';
 import { AdminClient, findKernelByName } from '../../../live/client/admin-client.ts';
 import {
   findGatewayAddress,
@@ -206,13 +210,25 @@ function unusedOptionsOf({ config }: Settings): string[] {
   return found;
 }
 
+/** The host's container settings, with the image that the site in `data` has stored. */
+function dockerOf(host: Settings, data: string): DockerSettings | undefined {
+  const docker = resolveDockerSettings(host, undefined);
+  if (docker === undefined || (host.image ?? host.keys) !== undefined) return docker;
+  try {
+    return { ...docker, image: readClusterFile(data)?.docker?.image ?? docker.image };
+  } catch {
+    // The doctor must also run where the data directory is damaged or closed.
+    return docker;
+  }
+}
+
 /**
  * Builds the configuration that `nbos doctor` examines from the flags and the host's settings.
  * @throws NbosError usage, config-bad-value
  */
 function described(given: ParsedArguments, host: Settings): HostUnderCheck {
-  const docker = resolveDockerSettings(host, undefined);
   const { certificate, url, data } = ofGateway(host);
+  const docker = dockerOf(host, dataFolder(host.data ?? data));
   const gateway = getString(given, 'gateway') ?? url;
   const port = getNumber(given, 'port');
   const store = host.store ?? '';

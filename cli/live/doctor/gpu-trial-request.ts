@@ -47,7 +47,7 @@ export function buildGpuTrialRequest(subject: HostUnderCheck, host: Settings): G
   const evidence = { facts, simulator: {}, steps: [], log: [], secrets: secrets as string[] };
   // The site's workspace, store, users and addresses stay out of the private system.
   const flags = filterSettings(
-    host,
+    { ...host, ...(docker && { image: docker.image }) },
     (name) =>
       ['python', 'kernel-env'].includes(name) ||
       (name in DOCKER_SETTING_DEFINITIONS && name !== 'workspace-mount'),

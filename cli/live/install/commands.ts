@@ -25,7 +25,7 @@ export function addInstallCommands(program: CommandParser): void {
       ),
       docker: booleanOption('run kernels in containers; --no-docker ends that'),
       image: stringOption(
-        'with --docker: image of kernels (default: one without PyTorch; notebookos/torch:1 has it; both are built here)',
+        'with --docker: image of kernels (default: one without PyTorch; notebookos/torch:2 has it; both are built here)',
       ),
       network: stringOption(
         'with --docker: Docker network of kernels, or none (default nbos, made here)',

@@ -1,10 +1,13 @@
 import { resolve } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
+import { DEFAULT_IMAGE } from '../../../live/agent/index.ts';
 import {
+  GATEWAY_DATA_FOLDER,
   INSTALLED_PORT,
   type InstalledSiteFile,
 } from '../../../live/launch/install/installed-paths.ts';
 import { DEFAULT_DOCKER_NETWORK } from '../../../live/protocol/grants/docker-network-isolation.ts';
+import { hasClusterFile, readClusterFile } from '../../../live/site/cluster-file.ts';
 import { parsePublicUrl, readTlsFiles } from '../../../live/site/resolve-cluster-settings.ts';
 import { getBoolean, getString, type ParsedArguments } from '../../arguments.ts';
 
@@ -45,11 +48,19 @@ export function applyFlagsToSite(
     throw new NbosError('usage', '--python has no effect with Docker: the image has its own');
   delete site.python;
   const docker = {
-    ...Object(before.docker || { network: DEFAULT_DOCKER_NETWORK }),
+    ...Object(before.docker || { image: firstImageOf(site), network: DEFAULT_DOCKER_NETWORK }),
     ...(image && { image }),
     ...(network && { network }),
   };
   return { ...site, docker: Object.keys(docker).length === 0 || docker };
+}
+
+/** The image of a site file that gets containers. The site's data may be older than its file. */
+function firstImageOf({ gateway }: InstalledSiteFile): string {
+  const data = String(gateway?.['data'] ?? GATEWAY_DATA_FOLDER);
+  // Without root, a dry run cannot enter the data directory.
+  const stored = hasClusterFile(data) ? readClusterFile(data) : undefined;
+  return stored?.docker?.image ?? DEFAULT_IMAGE;
 }
 
 function addressOf(given: ParsedArguments): { url?: string; port?: number } {

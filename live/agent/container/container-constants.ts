@@ -1,5 +1,33 @@
-/** The image that `nbos image build` makes. */
-export const DEFAULT_IMAGE = 'notebookos/kernel:1';
+/** The kernels' image of a new site, which stores this name. */
+export const DEFAULT_IMAGE = 'notebookos/kernel:2';
+
+/**
+ * The image of a site file or a joining host that names none, as those written before 0.10.0 do.
+ * All hosts of a site need the same Python, and a host cannot tell how old its site is.
+ */
+export const UNNAMED_IMAGE = 'notebookos/kernel:1';
+
+/** An image that `nbos image build` makes by its name. */
+export interface StockImage {
+  readonly name: string;
+  readonly python: string;
+  readonly hasTorch: boolean;
+}
+
+/**
+ * The images that hosts build themselves, newest first. A name never changes its Python, because
+ * users' installed packages and saved functions belong to that version.
+ */
+export const STOCK_IMAGES: readonly StockImage[] = [
+  { name: DEFAULT_IMAGE, python: '3.15', hasTorch: false },
+  { name: 'notebookos/torch:2', python: '3.15', hasTorch: true },
+  { name: UNNAMED_IMAGE, python: '3.11', hasTorch: false },
+  { name: 'notebookos/torch:1', python: '3.11', hasTorch: true },
+];
+
+export function findStockImage(name: string): StockImage | undefined {
+  return STOCK_IMAGES.find((each) => each.name === name);
+}
 
 /** The kernel's command. It works in any image whose `python3` has ipykernel. */
 export const KERNEL_ARGV: readonly string[] = [

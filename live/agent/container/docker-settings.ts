@@ -1,4 +1,4 @@
-import { DEFAULT_IMAGE } from './container-constants.ts';
+import { UNNAMED_IMAGE } from './container-constants.ts';
 
 /**
  * How hosts run kernels in containers. 0 and '' select the agent's defaults; for CPUs and memory,
@@ -25,7 +25,7 @@ export interface DockerSettings {
 
 export const DEFAULT_DOCKER_SETTINGS: DockerSettings = {
   engine: '',
-  image: DEFAULT_IMAGE,
+  image: UNNAMED_IMAGE,
   network: 'none',
   user: '',
   cpus: 0,

@@ -7,6 +7,7 @@ import { inspect } from 'node:util';
 import Docker from 'dockerode';
 import { NbosError } from '../../../core/errors.ts';
 import { withTimeout } from '../../../util/async/with-timeout.ts';
+import { findStockImage } from './container-constants.ts';
 import { CONTAINER_ENGINE_LIMITS, type EngineLimits } from './limits.ts';
 
 const DEFAULT_SOCKET = 'unix:///var/run/docker.sock';
@@ -171,10 +172,11 @@ function mappedError(
 }
 
 export function imageMissingError(place: string, image: string): NbosError {
+  const build = `nbos image build${findStockImage(image) ? ` --tag ${image}` : ''}`;
   return new NbosError(
     'image-missing',
     `container engine ${place} has no image ${image}`,
-    'Make it with `nbos image build`, get it with `docker pull`, or name another with --image.',
+    `Make it with \`${build}\`, get it with \`docker pull\`, or name another with --image.`,
   );
 }
 

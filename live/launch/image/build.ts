@@ -8,20 +8,24 @@ import { NbosError } from '../../../core/errors.ts';
 import {
   type ContainerEngineClient,
   engineErrorStatus,
+  findStockImage,
   inheritedEnvironment,
+  STOCK_IMAGES,
 } from '../../agent/index.ts';
 import { BOOTSTRAP_BASE_IMAGE, bootstrapBaseImage } from './bootstrap-base-image.ts';
 import { followBuildProgress } from './engine-progress.ts';
 
-/** The image label that holds the hash of its Dockerfile and build arguments. */
+/** The image label that holds the hash of its recipe files and build arguments. */
 const RECIPE_LABEL = 'org.notebookos.recipe';
+/** The image label in which the Dockerfile records its Python version. */
+const PYTHON_LABEL = 'org.notebookos.python';
+const RECIPE_FILES = ['Dockerfile', 'install-python'];
 const BUILD_MS = 60 * 60_000;
 /** Pinned, because each host builds its own image, and saved tensors move between hosts. */
 const TORCH_PACKAGES = 'torch==2.16.0 torchvision==0.29.2';
+/** For a new image of the operator's own name, which other hosts may have built before 0.10.0. */
+const OTHER_IMAGES_PYTHON = '3.11';
 const PIP_CERT = 'pip-cert.pem';
-
-/** The image that `nbos image build --torch` makes. */
-export const TORCH_IMAGE = 'notebookos/torch:1';
 
 /** The options of one build of the Docker image in which kernels run. */
 export interface ImageBuildOptions {
@@ -57,16 +61,19 @@ export async function buildImage(build: ImageBuildOptions): Promise<BuiltImage> 
   const signal = AbortSignal.any([build.signal, AbortSignal.timeout(BUILD_MS)]);
   const folder = recipeFolder();
   const base = build.bootstrap ? BOOTSTRAP_BASE_IMAGE : build.base;
+  const before = await findImage(engine, tag);
+  const stock = findStockImage(tag);
+  const python = stock?.python ?? before?.python ?? OTHER_IMAGES_PYTHON;
   const chosen = {
+    PYTHON: python,
     ...(base === undefined ? {} : { BASE: base }),
     ...(build.slim ? { COMPILER: '' } : {}),
-    ...(build.torch ? { PACKAGES: TORCH_PACKAGES } : {}),
+    ...(build.torch || stock?.hasTorch ? { PACKAGES: TORCH_PACKAGES } : {}),
   };
-  const recipe = createHash('sha256')
-    .update(readFileSync(join(folder, 'Dockerfile')))
-    .update(JSON.stringify(chosen))
-    .digest('hex');
-  const before = await findImage(engine, tag);
+  const recipe = RECIPE_FILES.reduce(
+    (hash, name) => hash.update(readFileSync(join(folder, name))),
+    createHash('sha256').update(JSON.stringify(chosen)),
+  ).digest('hex');
   if (before?.recipe === recipe) return { id: before.id, built: false };
   if (build.bootstrap && (await findImage(engine, BOOTSTRAP_BASE_IMAGE)) === undefined)
     await bootstrapBaseImage(engine, note, signal);
@@ -74,7 +81,7 @@ export async function buildImage(build: ImageBuildOptions): Promise<BuiltImage> 
   const what = `container engine ${engine.place}: build of ${tag}${from}`;
   const context = await mkdtemp(join(tmpdir(), 'nbos-build-'));
   try {
-    await copyFile(join(folder, 'Dockerfile'), join(context, 'Dockerfile'));
+    for (const name of RECIPE_FILES) await copyFile(join(folder, name), join(context, name));
     const options = {
       t: tag,
       labels: { [RECIPE_LABEL]: recipe },
@@ -102,6 +109,16 @@ export async function buildImage(build: ImageBuildOptions): Promise<BuiltImage> 
   return { id: after.id, built: true };
 }
 
+/** The image to build without --tag: that of the newest Python which the engine already has. */
+export async function usualImageOf(
+  engine: ContainerEngineClient,
+  hasTorch: boolean,
+): Promise<string> {
+  const found = await Promise.all(STOCK_IMAGES.map(({ name }) => findImage(engine, name)));
+  const { python } = STOCK_IMAGES.find((_, at) => found[at] !== undefined) ?? STOCK_IMAGES[0]!;
+  return STOCK_IMAGES.find((each) => each.python === python && each.hasTorch === hasTorch)!.name;
+}
+
 function hintFor({ bootstrap, base }: ImageBuildOptions): string {
   if (bootstrap || base !== undefined)
     return 'The last lines say what failed; run it again after that.';
@@ -112,10 +129,11 @@ function hintFor({ bootstrap, base }: ImageBuildOptions): string {
 export async function findImage(
   engine: ContainerEngineClient,
   name: string,
-): Promise<{ id: string; recipe: string } | undefined> {
+): Promise<{ id: string; recipe: string; python: string | undefined } | undefined> {
   try {
     const image = await engine.ask(`look at ${name}`, (docker) => docker.getImage(name).inspect());
-    return { id: image.Id, recipe: image.Config?.Labels?.[RECIPE_LABEL] ?? '' };
+    const labels = image.Config?.Labels ?? {};
+    return { id: image.Id, recipe: labels[RECIPE_LABEL] ?? '', python: labels[PYTHON_LABEL] };
   } catch (error) {
     if (engineErrorStatus(error) === 404) return undefined;
     throw error;

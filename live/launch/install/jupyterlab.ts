@@ -5,7 +5,7 @@ import type { InstallActionRunner } from './install-action-runner.ts';
 
 /** Packages of which only static files are used, with their folders in `share/jupyter`. */
 const STATIC_FILES = {
-  'jupyterlab==4.6.6': 'lab/static',
+  'jupyterlab==4.7.1': 'lab/static',
   'jupyterlab_widgets==3.0.17': 'labextensions/@jupyter-widgets/jupyterlab-manager',
   'plotly==7.3.0': 'labextensions/jupyterlab-plotly',
   'anywidget==0.11.0': 'labextensions/anywidget',
@@ -14,7 +14,7 @@ const STATIC_FILES = {
 };
 /** Packages for exports and course links, with their commands. IPython translates magics. */
 const TOOLS = {
-  'nbconvert==7.17.2': 'jupyter-nbconvert',
+  'nbconvert==7.18.0': 'jupyter-nbconvert',
   'nbgitpuller==1.3.0': 'gitpuller',
   ipython: 'ipython',
 };

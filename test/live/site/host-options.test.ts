@@ -1,4 +1,4 @@
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { suite } from 'uvu';
@@ -40,6 +40,20 @@ test('--docker alone takes the usual engine and image, without a network', () =>
   assert.is(docker.image, DEFAULT_IMAGE);
   assert.is(docker.network, 'none');
   assert.is(resolveDockerSettings({}, undefined), undefined);
+});
+
+test('only a new site on one machine gets the newest image without naming it', () => {
+  const config = join(data, 'site.json');
+  const imageWith = (site: object, given: object = {}): string => {
+    writeFileSync(config, JSON.stringify(site));
+    return resolveDockerSettings({ docker: '', config, ...given }, undefined)!.image;
+  };
+  assert.is(imageWith({ gpusPerUser: 1 }), DEFAULT_IMAGE);
+  assert.is(imageWith({ docker: true }), 'notebookos/kernel:1');
+  assert.is(imageWith({}, { join: ['gateway:7400'] }), 'notebookos/kernel:1');
+  assert.is(imageWith({}, { listen: '0.0.0.0:7400' }), 'notebookos/kernel:1');
+  const before = resolveDockerSettings({ docker: '', image: 'notebookos/kernel:1' }, undefined);
+  assert.is(resolveDockerSettings({ docker: '' }, before)!.image, 'notebookos/kernel:1');
 });
 
 test('resolveDockerSettings prefers new flags to stored ones, and --docker none clears them', () => {

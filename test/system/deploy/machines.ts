@@ -31,7 +31,7 @@ const INSTALL = 'RUN apt-get update -q && apt-get install -qy --no-install-recom
 /** Stand-ins for the images of Docker Hub that the shipped files name, with the real programs. */
 const BASES = {
   'debian:bookworm-slim': `FROM ${BOOTSTRAP_BASE_IMAGE}\n${TRUST}`,
-  'python:3.15-slim-bookworm': `FROM notebookos/kernel:1\nUSER 0\n${TRUST}`,
+  'python:3.15-slim-bookworm': `FROM notebookos/kernel:2\nUSER 0\n${TRUST}`,
   // The pretend toolkit's hook expects Python's directory in every container.
   'node:26-bookworm-slim': `FROM debian:bookworm-slim
     ${INSTALL} libatomic1

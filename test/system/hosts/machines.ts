@@ -1,6 +1,7 @@
 import { type ChildProcess, spawnSync } from 'node:child_process';
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
+import { DEFAULT_IMAGE } from '../../../live/agent/container/container-constants.ts';
 import { whyNoKernel } from '../../cli/live/started.ts';
 import {
   startEngines,
@@ -76,7 +77,8 @@ export class Machines {
     const data = join(this.folder, `data-${name}`);
     const join_ = ['--join', this.gatewayLink, '--keys', join(this.keys, `${keys}.keys`)];
     const place = words.includes('--workspace') ? [] : ['--workspace', this.workspace];
-    const own = ['--data', data, ...place, '--trust-network', ...words];
+    const image = words.includes('--docker') ? ['--image', DEFAULT_IMAGE] : [];
+    const own = ['--data', data, ...place, ...image, '--trust-network', ...words];
     const child = this.system.spawn(['agent', ...join_, ...own], at.prefix);
     for (const stream of [child.stdout!, child.stderr!])
       stream.on('data', (text: Buffer) => {

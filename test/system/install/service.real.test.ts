@@ -122,7 +122,7 @@ testWithPart(test, missingServer, 'the units of a gateway and of a host run a jo
       openssl req -x509 -newkey rsa:2048 -nodes -keyout key.pem -out cert.pem -subj /CN=gpu
       chown nbos key.pem
       cp /opt/notebookos/live/systemd/*.service /etc/systemd/system
-      sed -i 's/GATEWAY/gpu/; s#--docker#--trust-network --python /opt/lab/bin/python#' \\
+      sed -i 's/GATEWAY/gpu/; s#--docker --image [^ ]*#--trust-network --python /opt/lab/bin/python#' \\
         /etc/systemd/system/nbos-agent.service
       systemctl enable --now nbos-gateway`);
     const record = '/var/lib/nbos/.local/state/nbos/running/*';

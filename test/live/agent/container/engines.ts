@@ -30,7 +30,7 @@ import {
 
 /** The data root of an engine that has the image of kernels. */
 const READY = join(PROJECT_ROOT, '.cache', 'engine');
-const DEBUGPY = 'usr/local/lib/python3.11/dist-packages/debugpy';
+const DEBUGPY = 'opt/python/lib/python3.15/site-packages/debugpy';
 const FORCED_STOP = /.*(failed to exit within|Force shutdown daemon).*/g;
 const START_MS = 30_000;
 const PROGRAMS = ['dockerd', 'containerd', 'ip', 'nsenter'];

@@ -119,7 +119,7 @@ testWithPart(test, missing, 'the doctor checks the three sections', async () => 
     0o644,
     JSON.stringify({
       workspace: site.homes,
-      docker: { engine: engines.all[0]!.engine },
+      docker: { engine: engines.all[0]!.engine, image: DEFAULT_IMAGE },
       accounts: {},
       environments: { large: { image: IMAGE }, odd: { image: IMAGE, python: '/no/python' } },
       datasets: { gone: { path: '/no/such' } },
