@@ -139,8 +139,8 @@ def names_in(record):
 # Makes the helper's writes of more than a megabyte fail, as under a quota that statvfs hides.
 QUOTA = """def _set_quota(is_on):
     import errno, gc
-    blobs = next(each for each in gc.get_objects() if type(each) is dict and 'Unrecorded' in each
-                 and 'write_all' in each)
+    blobs = next(each for each in gc.get_objects() if type(each) is dict
+                 and each.get('__name__') == 'nbos_helper.buffers.blobs')
     append = blobs.setdefault('real_append', blobs['append'])
     def limited(file, view):
         append(file, view)

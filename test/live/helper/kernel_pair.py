@@ -374,6 +374,9 @@ def text_of(reply, shown):
         text += (reply['ename'] + says).rstrip(': ')
     text = re.sub(r'^(CPU times|Wall time).*\n', '', text, flags=re.M)
     text = re.sub(r'(process|kill) \d+', r'\1 N', text)
+    # Earlier versions of pickle have their own words for this error.
+    text = re.sub(r"Can't get attribute ('\w+') on <module ('\w+') from '[^']*'>",
+                  r'module \2 has no attribute \1', text)
     # A blank line ends a block of a scenario.
     return re.sub(r'\n\s*\n', '\n', text).rstrip('\n')
 
