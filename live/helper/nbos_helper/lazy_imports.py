@@ -23,6 +23,11 @@ class LazyImport(NamedTuple):
         return f'{self.module}.{self.name}' if self.name else self.module
 
 
+def lazy_mode() -> str:
+    """`all` if an import without the word `lazy` is lazy too, as with PYTHON_LAZY_IMPORTS=all."""
+    return vars(sys)['get_lazy_imports']() if LAZY_IMPORT else 'normal'
+
+
 def read_lazy_import(lazy: object) -> LazyImport:
     """It has no attributes. It holds its module, or another lazy import and an attribute of it."""
     attributes = []

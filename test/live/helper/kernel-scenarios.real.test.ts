@@ -35,6 +35,15 @@ for (const usual of found)
       });
   }
 
+const missingLazy = found.some(({ minor }) => minor >= 15) ? '' : 'no Python 3.15 with ipykernel';
+
+testWithPart(test, missingLazy, 'the helper works where every import is lazy', async () => {
+  const path = join(SCENARIOS, 'sentinels.txt');
+  const python = found.find(({ minor }) => minor >= 15)!;
+  const words = ['PYTHON_LAZY_IMPORTS=all', python.path, join(FOLDER, 'kernel_pair.py'), path];
+  assertScenario(path, await runPython('env', words));
+});
+
 /** A first line `# needs numpy pandas` names packages that a scenario imports. */
 function missingFor(scenario: string, python: Python): string[] {
   const needs = /^# needs (.*)$/m.exec(scenario)?.[1]?.split(' ') ?? [];

@@ -25,6 +25,7 @@ from .. import sandbox
 from ..gpu.children import source_of
 from ..gpu.imports import modules_in_import
 from ..kernel import HELPER
+from ..lazy_imports import lazy_mode
 from ..naming import is_installed, module_names
 from ..packages import PACKAGE_FOLDERS, stat_of
 from ..problems import ERROR_CHARS, ImportRefused, error_text
@@ -91,6 +92,7 @@ class Trial:
             'folders': {top: IMPORT_FOLDERS.folders_of(top) for top in IMPORT_FOLDERS.loaded or ()},
             'modules': [(name, found_again(ran_in[name]) if name in ran_in else getcwd())
                         for name in names],
+            'lazyImports': lazy_mode(),
         }
         # Compile under a helper file name, so that the sandbox does not take this for user code.
         program = f'exec(compile({source_of(trial_import)!r}, "nbos_helper/trial", "exec"))'
@@ -101,8 +103,9 @@ class Trial:
             given.seek(0)
             # It starts in the scratch directory, so that no file of the user's replaces `json`.
             self.child = subprocess.Popen(
-                [sys.executable, '-c', program], stdin=given, stdout=reports, cwd=self.scratch,
-                stderr=subprocess.DEVNULL, env=environment, pass_fds=descriptors_in(self.scratch))
+                [sys.executable, '-X', 'lazy_imports=normal', '-c', program], stdin=given,
+                stdout=reports, cwd=self.scratch, stderr=subprocess.DEVNULL, env=environment,
+                pass_fds=descriptors_in(self.scratch))
 
     def finish(self) -> dict[str, Refusal | None]:
         """If the process ends early, the modules after the one that ended it have no result."""

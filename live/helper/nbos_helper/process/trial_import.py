@@ -62,6 +62,9 @@ def main() -> None:
     vars(builtins)['get_ipython'] = get_ipython
     sys.path[:], sys.argv[:] = orders['path'], orders['argv']
     sys.meta_path.insert(0, SameFolders(orders['folders']))
+    # Only now, because a lazy import inside the sandbox's audit hook would call that hook again.
+    if orders['lazyImports'] != 'normal':
+        vars(sys)['set_lazy_imports'](orders['lazyImports'])
     for name, directory in orders['modules']:
         report = try_import(name, directory, sandbox.Sandbox.attempts)
         print(json.dumps(report), file=reports, flush=True)

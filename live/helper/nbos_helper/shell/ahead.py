@@ -10,6 +10,7 @@ from importlib.machinery import PathFinder
 from ..cell_names import READ_CHARACTERS, no_syntax_warnings
 from ..process.ambient import AMBIENT, Imports, ambient_unit
 from ..kernel import HELPER, RECORD_FORMAT
+from ..lazy_imports import lazy_mode
 from ..naming import loaded, module_names
 from ..notes import tell_agent
 from ..packages import PACKAGE_FOLDERS
@@ -33,7 +34,7 @@ def tell_imports(code):
 def may_all_be_lazy(code: str) -> bool:
     """Whether an import without the word `lazy` may be lazy too."""
     return ('__lazy_modules__' in HELPER.shell.user_ns or '__lazy_modules__' in code
-            or 'set_lazy_imports' in code or getattr(sys, 'get_lazy_imports', str)() == 'all')
+            or 'set_lazy_imports' in code or lazy_mode() == 'all')
 
 
 def put_imports(names):
