@@ -18,6 +18,7 @@ from ..support import ABSENT, SERVICE_THREADS, TRANSIENT, adapter, reduces
 SERVICE_THREADS.add('matplotlib')
 ANIMATION = 'matplotlib.animation.FuncAnimation'
 TRANSIENT[ANIMATION] = ('frame_seq',)
+TEE = type(itertools.tee(())[0])
 
 
 @reduces(ANIMATION)
@@ -26,7 +27,22 @@ def reduce_animation(pickler: Any, animation: Any) -> tuple:
     frames = animation.frame_seq
     is_unplayed = inspect.isgenerator(frames) and inspect.getgeneratorstate(frames) == 'GEN_CREATED'
     is_renewed = is_unplayed and animation._repeat
-    return with_attributes(animation, frame_seq=iter(()) if is_renewed else frames)
+    return with_attributes(
+        animation, frame_seq=iter(()) if is_renewed else frames, **listed_frames(animation))
+
+
+def listed_frames(animation: Any) -> dict:
+    """A repeating animation reads its frames through a tee, which Python 3.14 cannot pickle.
+
+    Only plain sequences are listed, because reading other frames could run the user's code.
+    """
+    source = getattr(animation, '_tee_from', None)
+    if type(source) is not TEE:
+        return {}
+    given = animation._iter_gen.__defaults__[0]
+    if type(given) not in (list, tuple, range, getattr(loaded('numpy'), 'ndarray', None)):
+        return {}
+    return {'_tee_from': list(itertools.islice(source.__copy__(), animation._save_count))}
 
 
 @reduces('matplotlib.cbook.CallbackRegistry')
