@@ -13,6 +13,8 @@ def make_operator(namespace: str, name: str, schema: str, tags: list) -> Any:
 
 def set_operator(operator: Any, state: tuple) -> None:
     attributes, kernels, rules, vmap, casts = state
+    # Later versions of PyTorch keep the casts here, and ignore a cast that they find there already.
+    casts = {**casts, **attributes.pop('_autocast_dtype', {})}
     vars(operator).update(attributes)
     for device, kernel in kernels.items():
         operator.register_kernel(device, kernel)
