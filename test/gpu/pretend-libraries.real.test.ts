@@ -60,9 +60,11 @@ testWithPart(test, MISSING, "the stand-in loads in front of NVIDIA's own library
     room,
     pino({ level: 'silent' }),
   ))!;
+  const python = join(LIBRARIES, 'bin/python');
+  // NVIDIA's library would create /dev/nvidiactl, and later tests would take that for a GPU.
   const { stdout } = await promisify(execFile)(
-    join(LIBRARIES, 'bin/python'),
-    ['-B', '-c', LOOK_UP, channel.path, home],
+    'setpriv',
+    ['--bounding-set=-mknod', python, '-B', '-c', LOOK_UP, channel.path, home],
     { env: { ...process.env, LD_LIBRARY_PATH: join(LIBRARIES, 'driver/cuda-compat') } },
   ).finally(() => channel.close());
   assert.is(stdout, `False\n0 13020 True\n${'gpu-room.so '.repeat(4)}libcuda.so.595.45.04\n`);
