@@ -47,8 +47,8 @@ testWithPart(test, missing, 'the helper keeps to its protocol', async () => {
       ],
       counted_before: "[11] (12, 'len(In), In[11], _i[:9]', 'import os')",
       syntax_warnings: [seen.syntax_warnings[1], seen.syntax_warnings[1]],
-      // An older ipykernel flushes both streams each time.
-      displays: [Number.parseInt(ipykernel, 10) < 7 ? '5' : '1', true],
+      // Debian's ipykernel flushes both streams each time.
+      displays: [ipykernel.startsWith('6.17.') ? '5' : '1', true],
       interrupts: [
         'KeyboardInterrupt, ran: False',
         'KeyboardInterrupt, ran: True',

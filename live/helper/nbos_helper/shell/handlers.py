@@ -1,5 +1,7 @@
 """The messages of docs/reference/helper-protocol.md, and the wrapped execute_request."""
 
+from __future__ import annotations
+
 import asyncio
 import contextlib
 import functools
