@@ -8,7 +8,8 @@ export const UNKNOWN_IMPORT_LOCK = `def _change_importlib():
     unknown = machinery._ModuleLockManager
     def _find_and_load(name, import_, **named):
         with (unknown if '.' in name else machinery._ModuleLockManager)(name):
-            return sys.modules.get(name) or machinery._find_and_load_unlocked(name, import_, **named)
+            load = machinery._find_and_load_unlocked
+            return sys.modules.get(name) or load(name, import_, **named)
     _find_and_load.__code__ = _find_and_load.__code__.replace(co_filename='<frozen importlib>')
     machinery._find_and_load = _find_and_load
 _change_importlib()
