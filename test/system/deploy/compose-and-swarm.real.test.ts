@@ -25,7 +25,9 @@ const IN_GATEWAY = 'docker compose exec gateway nbos';
 const WITH_NOTES = `docker compose exec gateway sh -c 'nbos "$@" 2>&1' sh`;
 /** The last release whose kernels had Debian's NumPy 1.24 and IPython 8.5. */
 const OLD_RELEASE = 'd17c6638';
-const IMAGE = 'notebookos/kernel:compose';
+/** The name of the kernels' image on sites from before 0.10.0. */
+const OLD_NAME = 'notebookos/kernel:compose';
+const SHOW_PYTHON = 'import sys; print(*sys.version_info[:2])';
 /** A server outside the machines, for kernels to reach. */
 const outside = createServer((_, response) => response.end('reached'));
 let engines: TestEngines;
@@ -57,7 +59,8 @@ test.before(async () => {
   // As after a clone with the umask 027.
   execFileSync('chmod', ['-R', 'o=', join(machines.clone, 'live/compose')]);
   buildOutput = await machines.build(`docker compose --progress plain build 2>&1
-    docker build --network host --build-arg COMPILER= -t notebookos/kernel:old ../old
+    NBOS_KERNEL_PYTHON=3.11 docker compose build kernel-image
+    docker build --network host --build-arg COMPILER= -t ${OLD_NAME} ../old
     docker build --network host -f live/swarm/Dockerfile -t notebookos/nbos:1 .`);
   await machines.boot(first, 'node1');
 });
@@ -216,10 +219,14 @@ live(
   },
 );
 
-live('variables that the image of 0.7.0 saved open in the rebuilt image', async () => {
-  await sh(`docker compose down; docker tag notebookos/kernel:old ${IMAGE}`);
-  await composeUp();
-  const saving = `import collections, warnings, numpy as np
+live(
+  'a site of 0.7.0 keeps its image until .env names a Python, and its variables open',
+  async () => {
+    assert.is(await cell('pandas', SHOW_PYTHON), '3 15');
+    await sh(`docker compose down
+    sed -i 's#${OLD_NAME}-3.15#${OLD_NAME}#' ${privatePath('config/site.json')}`);
+    await composeUp();
+    const saving = `import collections, warnings, numpy as np
 class Model:
     def __init__(self): self.weights = np.arange(1_000_000, dtype='float32').reshape(1000, 1000)
     def total(self): return int(self.weights[:2, :2].sum())
@@ -231,20 +238,28 @@ rng = np.random.default_rng(1); rng.random(); legacy = np.random.RandomState(1);
 warnings.filterwarnings('ignore', 'noise'); np.set_printoptions(precision=2)
 np.seterr(divide='ignore')
 print(np.__version__)`;
-  assert.match(await cell('old', saving), /^1\.24\./);
-  await sh('docker compose down');
-  await composeUp('--build');
-  const reading = `row[0] += 1; warnings.warn('noise')
+    assert.match(await cell('old', saving), /^1\.24\./);
+    await sh('docker compose down');
+    await composeUp('--build');
+    assert.match(await cell('old', 'print(np.__version__)'), /^1\.24\./);
+    assert.match(await sh('docker compose logs setup'), 'put NBOS_KERNEL_PYTHON=3.11 into .env');
+    await sh('echo NBOS_KERNEL_PYTHON=3.11 >> .env; docker compose down');
+    await composeUp('--build');
+    const reading = `row[0] += 1; warnings.warn('noise')
 print(np.__version__[0], model.total(), double(mean), norm([3, 4]), table['s'][0], day,
       masked.sum(), counts['a'], *(f'{each.random():.4f}' for each in (rng, legacy, np.random)),
       np.array([1, 1]) / [3, 0])`;
-  const stopped = await cell('old', reading, WITH_NOTES).catch(({ message }) => message);
-  assert.match(stopped, /^StateChanged: .*\n- this kernel has a new process.*numpy was 1\.24/m);
-  assert.is(
-    await cell('old', reading, WITH_NOTES),
-    '2 2003 3.0 5.0 a 2020-01-02 1 2 0.9505 0.4170 0.4360 [0.33  inf]',
-  );
-});
+    const stopped = await cell('old', reading, WITH_NOTES).catch(({ message }) => message);
+    assert.match(stopped, /^StateChanged: .*\n- this kernel has a new process.*numpy was 1\.24/m);
+    assert.is(
+      await cell('old', reading, WITH_NOTES),
+      '2 2003 3.0 5.0 a 2020-01-02 1 2 0.9505 0.4170 0.4360 [0.33  inf]',
+    );
+    await sh('echo NBOS_KERNEL_PYTHON=3.15 >> .env; docker compose down');
+    await composeUp('--build');
+    assert.is(await cell('new', SHOW_PYTHON), '3 15');
+  },
+);
 
 live("the doctor checks the agent's machine, and `nbos` in a kernel says what to use", async () => {
   assert.match(await sh('docker compose run --rm doctor'), /notebookos\/kernel:compose/);
@@ -374,12 +389,12 @@ live('without the certificate, a proxy in a container reaches the site', async (
   await sh('echo NBOS_PORT=8888 >> .env');
   await restartWith({ host: '172.17.0.1', url: 'https://gpu.example.org', behindProxy: true });
   await until(`${IN_GATEWAY} hosts`, /h1 +up/);
-  await sh(`docker run --rm ${IMAGE} curl -fsS http://172.17.0.1:8888/healthz`);
+  await sh(`docker run --rm ${OLD_NAME}-3.15 curl -fsS http://172.17.0.1:8888/healthz`);
   await untilScraped();
 });
 
 function stackVariables(): string {
-  return `export NBOS_SECRETS=${engines.folder}/secrets NBOS_GPUS=1 NBOS_PLACE='node.hostname == node1'`;
+  return `export NBOS_SECRETS=${engines.folder}/secrets NBOS_KERNEL_IMAGE=notebookos/kernel:2 NBOS_GPUS=1 NBOS_PLACE='node.hostname == node1'`;
 }
 
 /** The command `nbos` of the Swarm's administrator. */

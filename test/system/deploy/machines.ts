@@ -32,13 +32,11 @@ const INSTALL = 'RUN apt-get update -q && apt-get install -qy --no-install-recom
 const BASES = {
   'debian:bookworm-slim': `FROM ${BOOTSTRAP_BASE_IMAGE}\n${TRUST}`,
   'python:3.15-slim-bookworm': `FROM notebookos/kernel:2\nUSER 0\n${TRUST}`,
-  // The pretend toolkit's hook expects Python's directory in every container.
   'node:26-bookworm-slim': `FROM debian:bookworm-slim
     ${INSTALL} libatomic1
     COPY node /usr/local/bin/
     COPY npm /opt/npm
-    RUN ln -s /opt/npm/bin/npm-cli.js /usr/local/bin/npm
-    RUN mkdir -p /usr/lib/python3/dist-packages`,
+    RUN ln -s /opt/npm/bin/npm-cli.js /usr/local/bin/npm`,
   'redis:7.4-bookworm': `FROM debian:bookworm-slim\n${INSTALL} redis-server`,
   'prom/prometheus:v3.15.1': `FROM debian:bookworm-slim
     COPY prometheus /bin/
