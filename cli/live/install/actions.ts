@@ -27,6 +27,7 @@ import {
 } from '../../../live/launch/install/installed-paths.ts';
 import { installJupyterLab } from '../../../live/launch/install/jupyterlab.ts';
 import {
+  assertServiceRuns,
   checkHostnameResolves,
   ensureSelfSignedCert,
   findNonRootOwnedPath,
@@ -135,6 +136,7 @@ export async function install(given: ParsedArguments): Promise<void> {
     warn(`users have no shared folder: ${(error as Error).message}`);
   }
   machine.run(['systemctl', 'daemon-reload']);
+  if (!machine.isDryRun) assertServiceRuns(program);
   machine.run(['systemctl', 'enable', '--now', SERVICE_NAME]);
   if (machine.isDryRun) return printResult(given, 'Nothing was changed.', { site });
 

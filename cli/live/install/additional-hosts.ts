@@ -3,7 +3,10 @@ import { resolve } from 'node:path';
 import { shellQuote } from '../../../core/config/shell-quote.ts';
 import { NbosError } from '../../../core/errors.ts';
 import { findingText } from '../../../live/doctor/findings-text.ts';
-import type { InstallActionRunner } from '../../../live/launch/install/install-action-runner.ts';
+import {
+  commandSucceeds,
+  type InstallActionRunner,
+} from '../../../live/launch/install/install-action-runner.ts';
 import {
   AGENT_DATA_FOLDER,
   AGENT_LISTEN_ADDRESS,
@@ -13,6 +16,7 @@ import {
   systemdUnitText,
   UNIT_FILE,
 } from '../../../live/launch/install/installed-paths.ts';
+import { assertServiceRuns } from '../../../live/launch/install/prepare-server.ts';
 import { applySystemSettings } from '../../../live/launch/install/system-settings.ts';
 import { decodeInvitation } from '../../../live/protocol/keys/invitation.ts';
 import { getString, type ParsedArguments, printNote, printResult } from '../../arguments.ts';
@@ -73,11 +77,16 @@ export async function installAdditionalHost(
   const data = resolve(getString(given, 'data') ?? installedHostDataFolder() ?? AGENT_DATA_FOLDER);
   if (machine.isDryRun) printNote(given, 'would fetch the site file, and run: nbos doctor');
   const shared = machine.isDryRun ? ['/home'] : await enrol(given, data);
-  await machine.write(UNIT_FILE, systemdUnitText(program, shared, data));
+  const wasRunning = commandSucceeds(['systemctl', 'is-active', SERVICE_NAME]);
+  const hasNewUnit = await machine.write(UNIT_FILE, systemdUnitText(program, shared, data));
   await applySystemSettings(machine, program);
   machine.run(['systemctl', 'daemon-reload']);
+  if (!machine.isDryRun) assertServiceRuns(program);
   machine.run(['systemctl', 'enable', '--now', SERVICE_NAME]);
-  const text = 'The service is started. On the first server, sudo nbos hosts shows when it is up.';
+  const text =
+    wasRunning && hasNewUnit
+      ? `The service still runs with its old settings. Drain this host, and run: sudo systemctl restart ${SERVICE_NAME}`
+      : 'The service is started. On the first server, sudo nbos hosts shows when it is up.';
   printResult(given, machine.isDryRun ? 'Nothing was changed.' : text, { data });
 }
 

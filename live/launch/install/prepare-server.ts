@@ -1,3 +1,4 @@
+import { spawnSync } from 'node:child_process';
 import { X509Certificate } from 'node:crypto';
 import { lookup } from 'node:dns/promises';
 import { existsSync, readFileSync, realpathSync, statSync } from 'node:fs';
@@ -34,6 +35,24 @@ export function serviceCommandLine(): string[] {
     'account-refused',
     `other accounts cannot run ${program.join(' ')}, and the gateway does not run as root`,
     'Install Node outside any home directory, and this package with sudo npm install -g.',
+  );
+}
+
+/**
+ * Checks that systemd starts this Node and this package. An edited unit or a drop-in may still name
+ * earlier ones, and a restart would then go on with those, or fail.
+ * @throws NbosError change-refused
+ */
+export function assertServiceRuns(program: readonly string[]): void {
+  const words = ['show', '--property=ExecStart', SERVICE_NAME];
+  const { stdout } = spawnSync('systemctl', words, { encoding: 'utf8' });
+  const named = (stdout ?? '').match(/(?<=[ =])\/\S*\/(?:node|dist\/cli\/main\.js)(?= )/g) ?? [];
+  const other = named.find((path) => !existsSync(path) || !program.includes(realpathSync(path)));
+  if (other === undefined || program.some((path) => /\s/.test(path))) return;
+  throw new NbosError(
+    'change-refused',
+    `the service still starts ${other}, because its unit has your changes`,
+    `Make its ExecStart begin with ${program.join(' ')}, and run this command again. systemctl cat ${SERVICE_NAME} shows the files.`,
   );
 }
 
