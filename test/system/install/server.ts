@@ -64,6 +64,8 @@ interface ServerShape extends MachineShape {
   name?: string;
   /** Runs a Docker engine with the default image and the hook for pretend GPUs. */
   hasDocker?: boolean;
+  /** The data root of another engine, whose images this one gets in place of the default image. */
+  images?: string;
 }
 
 /** Somebody with a browser, as a line of `nbos users add --json`. */
@@ -137,7 +139,7 @@ export class Server {
     if (shape.mounted) binds.push(`--bind=${shape.mounted}:/mnt`);
     if (shape.name) binds.push(`--hostname=${shape.name}`);
     if (shape.hasDocker) {
-      copyImage(this.#engine);
+      copyImage(this.#engine, shape.images);
       binds.push(
         `--bind=${this.#engine}:/var/lib/docker`,
         '--capability=all',
