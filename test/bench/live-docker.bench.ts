@@ -44,7 +44,8 @@ export async function run(): Promise<BenchResult[] | string> {
   try {
     const system = await up();
     const results = await latencies(system, asContainer);
-    results.push(...(await againstRelease(system, ['--docker', at.engine, '--workspace', files])));
+    const docker = ['--docker', at.engine, '--image', DEFAULT_IMAGE];
+    results.push(...(await againstRelease(system, [...docker, '--workspace', files])));
     const cold = await up('--set', 'prewarmPool=none');
     results.push(...(await starts(system, cold, asContainer)));
     await cold.stop();

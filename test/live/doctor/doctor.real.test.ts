@@ -67,7 +67,7 @@ async function inspectsImages({ all, folder }: TestEngines): Promise<void> {
   const workspace = join(folder, 'work');
   mkdirSync(workspace);
   const run = (docker: Partial<DockerSettings>, ...names: string[]): Promise<DoctorFinding[]> => {
-    const settings = { ...DEFAULT_DOCKER_SETTINGS, ...docker };
+    const settings = { ...DEFAULT_DOCKER_SETTINGS, image: DEFAULT_IMAGE, ...docker };
     const subject = subjectWith({ ...withEngine(machine.engine, settings), workspace });
     return findingsOf(subject, ...names);
   };

@@ -3,6 +3,7 @@ import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync } from 'node:fs
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { DEFAULT_IMAGE } from '../../../../live/agent/container/container-constants.ts';
 import type { DoctorFinding } from '../../../../live/doctor/finding.ts';
 import { PROGRAM } from '../../../support/program.ts';
 import { PROJECT_ROOT, testWithPart } from '../../../support/skip.ts';
@@ -78,7 +79,7 @@ testWithPart(
   () =>
     withSite('/var/tmp', async (system, flags) => {
       system.program = RELEASE;
-      await system.start([...UP, ...flags]);
+      await system.start([...UP, ...flags, '--image', DEFAULT_IMAGE]);
       const { id, client } = await system.notebook();
       await client.run(DEFINE);
       system.program = PROGRAM;
