@@ -7,11 +7,17 @@ PICKLE_PROTOCOL = 5
 OUT_OF_BAND_BYTES = 16 * 1024
 
 
+def behind_cython_view(base):
+    """For the base of an array that Cython made from a typed memoryview, the memory's owner."""
+    is_cython = type(base) is memoryview and type(base.obj).__name__ == '_memoryviewslice'
+    return base.obj.base if is_cython else base
+
+
 def owner_of(numpy, array):
     """The array whose memory this one shows; itself when it has its own."""
     ndarray = numpy.ndarray
     base = array.base
-    while base is not None:
+    while (base := behind_cython_view(base)) is not None:
         if isinstance(base, ndarray):
             array = base
         elif type(base).__name__ != 'DummyArray':

@@ -11,10 +11,12 @@ import pickle
 import sys
 
 from ..buffers.memory import (
-    OUT_OF_BAND_BYTES, PICKLE_PROTOCOL, address_of, memory_source, owner_of, untyped_storage,
+    OUT_OF_BAND_BYTES, PICKLE_PROTOCOL, address_of, behind_cython_view, memory_source, owner_of,
+    untyped_storage,
 )
 from ..file_identity import identity_of_mapped
 from ..internals import address_of_buffer
+from ..naming import full_name
 from ..room import require_memory
 from .calls import Call
 from .pickler import SharedLate
@@ -71,6 +73,9 @@ def reduce_record(pickler, record):
 def is_borrowed(array) -> bool:
     """Whether Python code can reach the array's memory through its owner, as with ctypes."""
     owner = array.base.obj if type(array.base) is memoryview else array.base
+    # Cython has allocated this memory for the array alone, as for a rotation of SciPy.
+    if full_name(type(behind_cython_view(array.base))) == '_cyutility.array':
+        return False
     # Loaded arrays lie in mapped blobs. A user's own map cannot be saved, and so has its own pin.
     if isinstance(owner, (sys.modules['numpy'].ndarray, mmap.mmap, pickle.PickleBuffer)):
         return False
