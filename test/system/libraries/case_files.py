@@ -10,9 +10,9 @@ import re
 
 FOLDER = pathlib.Path(__file__).resolve().parent / 'cases'
 FIELD = re.compile(
-    r'^# (loaded|env|runs|python|classes|libraries|pins|known failure): *(.*)\n', re.M)
-# The Python of the cases whose libraries have no build for that of .python-version.
-OLDER_PYTHON = '3.14'
+    r'^# (loaded|env|runs|part|classes|libraries|pins|known failure): *(.*)\n', re.M)
+# The parts of .ci/install for cases whose libraries need an older Python or PyTorch.
+OLDER_PARTS = ('libraries-3.14', 'torchscript')
 # Each cell runs in a new process, and alternating between two processes would hide lost state.
 MIN_CELLS = 3
 
@@ -24,7 +24,7 @@ class Case:
     loaded: tuple[str, ...]
     env: tuple[str, ...]
     is_nightly: bool
-    needs_older_python: bool
+    part: str
     classes: list[str]
     libraries: list[str]
     pins: str
@@ -61,11 +61,12 @@ def read_case(name, text):
         raise ValueError(f'{name} needs a line "# classes:" or "# libraries:"')
     if fields.get('runs', ['nightly']) != ['nightly']:
         raise ValueError(f'{name}: "# runs:" takes only the word nightly, once')
-    if fields.get('python', [OLDER_PYTHON]) != [OLDER_PYTHON]:
-        raise ValueError(f'{name}: "# python:" takes only {OLDER_PYTHON}, once')
+    part = ' '.join(fields.get('part', ()))
+    if part and part not in OLDER_PARTS:
+        raise ValueError(f'{name}: "# part:" takes one of {OLDER_PARTS}')
     return Case(
         name, cells, tuple(fields.get('loaded', ())), tuple(fields.get('env', ())),
-        'runs' in fields, 'python' in fields, classes, sorted(libraries),
+        'runs' in fields, part, classes, sorted(libraries),
         ' '.join(fields.get('pins', ())), ' '.join(fields.get('known failure', ())))
 
 

@@ -13,7 +13,7 @@ import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', 'training'))
 
-from case_files import OLDER_PYTHON, Case, read_cases  # noqa: E402
+from case_files import OLDER_PARTS, Case, read_cases  # noqa: E402
 from compare import Differs, Log, run_plain  # noqa: E402
 from forked_kernels import Kernel, KernelDied, Zygote  # noqa: E402
 
@@ -206,14 +206,15 @@ def main():
     options = parser.parse_args()
     # Without compiled modules each import of the libraries takes three times as long.
     sys.dont_write_bytecode = False
-    is_older_python = sys.version.startswith(f'{OLDER_PYTHON}.')
-    cases = [case for case in read_cases() if case.needs_older_python == is_older_python]
+    # The folder of a part is named PART.HASH.
+    part = os.path.basename(os.path.realpath(sys.prefix)).rpartition('.')[0]
+    cases = [case for case in read_cases() if case.part == (part if part in OLDER_PARTS else '')]
     if options.words:
         cases = [case for case in cases if any(word in case.name for word in options.words)]
     else:
         cases = [case for case in cases if options.all or not case.is_nightly]
     if not cases:
-        parser.error('no case for this version of Python has such a name')
+        parser.error('no case for this Python has such a name')
     return run(cases, options) > 0
 
 

@@ -1,5 +1,5 @@
 # loaded: catboost
-# python: 3.14
+# part: libraries-3.14
 # runs: nightly
 import numpy as np
 x = np.random.default_rng(0).normal(size=(60, 3))

@@ -1,5 +1,5 @@
 # loaded: h5py
-# python: 3.14
+# part: libraries-3.14
 
 # case: open HDF5 file
 # classes: h5py.File h5py.Dataset h5py.Group

@@ -1,5 +1,5 @@
 # loaded: skimage.transform skimage.measure albumentations
-# python: 3.14
+# part: libraries-3.14
 # runs: nightly
 import numpy as np
 image = np.random.default_rng(0).integers(0, 255, (16, 16, 3), 'u1')

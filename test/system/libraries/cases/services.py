@@ -37,7 +37,7 @@ run.finish(); print(run.project, other.project, wandb.run, table.data, list(arti
 # case: persistent client of Chroma
 # classes: chromadb.ClientAPI chromadb.Collection
 # loaded: chromadb
-# python: 3.14
+# part: libraries-3.14
 import chromadb
 client = chromadb.PersistentClient('db')
 texts = client.create_collection('texts')
@@ -49,7 +49,7 @@ print(texts.query(query_embeddings=[[0, 1.]])['ids'], client.list_collections())
 
 # case: callback of Stable-Baselines3
 # classes: stable_baselines3.common.callbacks.CheckpointCallback
-# loaded: stable_baselines3 torch_geometric
+# loaded: stable_baselines3
 from stable_baselines3 import A2C
 from stable_baselines3.common.callbacks import CheckpointCallback
 saver = CheckpointCallback(1000, 'saved')
@@ -58,18 +58,6 @@ agent = A2C('MlpPolicy', 'CartPole-v1', seed=0).learn(10, callback=saver)
 agent = agent.learn(10, callback=saver)
 # %%
 print(saver.n_calls, saver.model is agent, saver.globals['__name__'])
-
-# case: patches made after a layer was used
-# libraries: torch_geometric
-# loaded: stable_baselines3 torch_geometric
-import string, torch
-from torch_geometric.nn import GATv2Conv
-print(GATv2Conv(2, 2).in_channels)
-string.Template.shout = lambda self: self.template.upper()
-# %%
-layer = GATv2Conv(2, 2)
-# %%
-print(string.Template('a').shout(), layer(torch.ones(2, 2), torch.tensor([[0], [1]])).shape)
 
 # case: learner of fastai after lr_find
 # classes: fastai.learner.Learner

@@ -56,7 +56,7 @@ print(datasets.is_progress_bar_enabled())
 
 # case: repeated calls of Keras
 # libraries: keras
-# python: 3.14
+# part: libraries-3.14
 # env: KERAS_BACKEND=jax
 # loaded: keras
 import keras

@@ -1,5 +1,5 @@
 # loaded: optree tensorflow keras
-# python: 3.14
+# part: libraries-3.14
 # env: KERAS_BACKEND=tensorflow TF_ENABLE_ONEDNN_OPTS=0
 # runs: nightly
 import keras, numpy as np

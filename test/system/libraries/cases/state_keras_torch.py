@@ -1,5 +1,5 @@
 # loaded: keras
-# python: 3.14
+# part: libraries-3.14
 # env: KERAS_BACKEND=torch
 # runs: nightly
 import keras, numpy as np

@@ -32,7 +32,7 @@ print(env.step(np.ones(3, 'f')), env.reset())
 # case: episode in Box2D
 # classes: gymnasium.Env
 # loaded: gymnasium.envs.box2d
-# python: 3.14
+# part: libraries-3.14
 # runs: nightly
 # pins: episode of LunarLander
 import gymnasium as gym

@@ -1,6 +1,6 @@
 # optree comes first, because it needs a newer libstdc++ than the one that TensorFlow loads.
 # loaded: optree tensorflow keras
-# python: 3.14
+# part: libraries-3.14
 # env: KERAS_BACKEND=tensorflow TF_ENABLE_ONEDNN_OPTS=0
 # runs: nightly
 import tensorflow as tf

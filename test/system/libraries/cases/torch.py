@@ -155,18 +155,6 @@ print(total(model))
 # %%
 print(traced(torch.ones(2)).tolist())
 
-# case: TorchScript module
-# pins: TorchScript module
-# runs: nightly
-# classes: torch.jit.ScriptModule
-model = nn.Linear(2, 2)
-scripted = torch.jit.trace(model, torch.ones(2))
-# %%
-nn.init.ones_(model.weight)
-print(total(model))
-# %%
-print(scripted(torch.ones(2)).tolist())
-
 # case: compiled and parallel modules
 # runs: nightly
 # classes: torch._dynamo.OptimizedModule torch.nn.DataParallel

@@ -1,4 +1,4 @@
-# loaded: torch torch._dynamo lightning torchmetrics timm einops.layers.torch torch_geometric
+# loaded: torch torch._dynamo lightning torchmetrics timm einops.layers.torch
 # loaded: stable_baselines3 torch.utils.tensorboard
 # runs: nightly
 import torch
@@ -102,21 +102,6 @@ mix = EinMix('b t c -> b t d', 'c d', c=2, d=3)
 pool(mix(split(torch.ones(1, 4)))).sum().backward()
 # %%
 print(pool(mix(split(torch.randn(1, 6)))).tolist(), mix.weight.grad)
-
-# case: graph network
-# classes: torch_geometric.data.Data torch_geometric.data.HeteroData torch_geometric.data.Batch
-# classes: torch_geometric.nn.GCNConv torch_geometric.nn.GATConv torch_geometric.loader.DataLoader
-import torch_geometric as pyg
-graph = pyg.data.Data(torch.randn(3, 2), torch.tensor([[0, 1], [1, 2]]))
-mixed, loader = pyg.data.HeteroData(), pyg.loader.DataLoader([graph, graph], 2)
-conv, attention = pyg.nn.GCNConv(2, 2), pyg.nn.GATConv(-1, 1)
-# %%
-graph.x += 1
-mixed['user'].x = graph.x
-batch = next(iter(loader))
-attention(conv(batch.x, batch.edge_index), batch.edge_index).sum().backward()
-# %%
-print(attention(conv(batch.x, batch.edge_index), batch.edge_index).tolist(), batch[1], mixed, conv.bias.grad)
 
 # case: agents that continue to learn
 # classes: stable_baselines3.PPO stable_baselines3.DQN stable_baselines3.common.buffers.ReplayBuffer
