@@ -66,14 +66,20 @@ function get({ system, token }: Site, path: string) {
   return fetch(system.url + path, { headers: { authorization: `token ${token}` } });
 }
 
-async function assertVariables({ system }: Site, token: string, kernel: string, note = '') {
+async function assertVariables(
+  { system }: Site,
+  token: string,
+  kernel: string,
+  { note = '', areHostsLost = false } = {},
+) {
   const open = () => NotebookClient.open(system.url, token, kernel);
   const client = await system.untilAvailable(`kernel ${kernel} is known`, open);
   let { text, reply } = await client.run(CHECK);
   if (reply['ename'] === 'StateChanged') {
     // The site was recorded in another directory. Nothing else may differ.
-    const causes = String(reply['evalue']).match(/^- [^,]*/gm);
-    assert.equal(causes, ['- this process could not start in its directory'], text);
+    const causes = String(reply['evalue']).match(/^- [^,.]*/gm);
+    const lost = areHostsLost ? ['- all hosts that had this kernel are lost'] : [];
+    assert.equal(causes, [...lost, '- this process could not start in its directory'], text);
     const again = await client.run(CHECK);
     text = text.slice(0, text.indexOf('StateChanged')) + again.text;
     reply = again.reply;
@@ -247,6 +253,8 @@ for (const release of readdirSync(RELEASES).filter((each) =>
       withSite(release, async (site) => {
         const { system, kernels } = site;
         rmSync(join(system.data, 'hosts'), { recursive: true });
+        // From 0.9.0 on, the gateway lists the hosts of every kernel, and so reports their loss.
+        const areHostsLost = existsSync(join(system.data, 'gateway', 'kernel-hosts.json'));
         if (site.hasUpkeep) {
           const backup = join(site.folder, 'backup');
           const restored = await system.nbos([
@@ -264,7 +272,7 @@ for (const release of readdirSync(RELEASES).filter((each) =>
         // A backup has the names of secrets, but not their values.
         const note =
           site.job === undefined ? '' : '.* API_KEY was removed, or lost in a restore.*\n';
-        await assertVariables(site, site.token, kernels.ann, note);
+        await assertVariables(site, site.token, kernels.ann, { note, areHostsLost });
       }),
   );
 }
