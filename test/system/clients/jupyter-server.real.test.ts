@@ -43,7 +43,8 @@ testWithPart(test, missing, "Jupyter Server's own tests of its REST API pass", a
       280_000,
     );
     assert.is(status, 0, output);
-    assert.match(output, /\b169 passed/, output);
+    // Jupyter Server marks one of the 169 tests as an expected failure. It must pass here too.
+    assert.match(output, /\b168 passed, 1 xpassed/, output);
   } finally {
     assert.equal(await system.stop(), [], 'processes left behind');
     rmSync(folder, { recursive: true });
