@@ -1,5 +1,4 @@
-import { DEFAULT_IMAGE } from '../agent/container/container-constants.ts';
-import { DEFAULT_DOCKER_SETTINGS } from '../agent/container/docker-settings.ts';
+import { DEFAULT_DOCKER_SETTINGS, DEFAULT_IMAGE } from '../agent/container/docker-settings.ts';
 
 /**
  * The table of all settings of a live system. Flags, the site file, its JSON Schema, the

@@ -1,5 +1,7 @@
 import { UNNAMED_IMAGE } from './container-constants.ts';
 
+export { DEFAULT_IMAGE } from './container-constants.ts';
+
 /**
  * How hosts run kernels in containers. 0 and '' select the agent's defaults; for CPUs and memory,
  * those are a share of the machine, and shared memory follows the memory. `pids` is -1 to follow

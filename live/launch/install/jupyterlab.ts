@@ -44,6 +44,6 @@ export function installJupyterLab(
     install(TOOLS, 'bin', '--no-warn-conflicts');
     return '';
   } catch (error) {
-    return (error as Error).message.split('\n').at(-1)!;
+    return (error as Error).message.trim().split('\n').at(-1)!;
   }
 }

@@ -30,6 +30,7 @@ test.before.each(() => {
     kernelStatus(ID, {
       path: 'train.ipynb',
       state: 'busy',
+      notebookState: { is: 'running' },
       executor: '7b1f/1',
       replicas: [
         { id: '7b1f/1', host: 'h1', pid: 4242, role: 'leader', applied: 17, process: 'ready' },
@@ -83,7 +84,7 @@ test('nbos status, hosts and kernels print readable tables', async () => {
   for (const expected of [
     /^h1\s+up\s+11\s+1 of 2\s+1$/m,
     /^h2\s+down\s+-\s+0 of 2\s+0\s+lost; GPU leases are not enforced: cgroup v2$/m,
-    /^7b1f0c2e\s+train\.ipynb\s+admin\s+busy\s+h1\* h2\s+2\.50 MB\s+12 ms\s+unsaved 3\.0 s, 2 MB\s+1 running, 1 waiting: waited-for-gpus, 2\.5 s\s+-$/m,
+    /^7b1f0c2e\s+train\.ipynb\s+admin\s+running\s+h1\* h2\s+2\.50 MB\s+12 ms\s+unsaved 3\.0 s, 2 MB\s+1 running, 1 waiting: waited-for-gpus, 2\.5 s\s+-$/m,
     /^7b1f\/1\*\s+h1\s+4242\s+leader\s+17\s+ready\s+-$/m,
     /^7b1f0c2e\s+sock\s+open socket$/m,
     /\(pinned\)\s+stays awake on its executor: thread worker/,

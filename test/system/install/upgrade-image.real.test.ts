@@ -22,7 +22,8 @@ packages = pathlib.Path(site.getusersitepackages()); packages.mkdir(parents=True
 (packages / 'mine.py').write_text('class Thing: size = 7'); site.addsitedir(str(packages))
 del packages
 import mine
-thing = mine.Thing(); weights = np.arange(1_000_000); table = pd.DataFrame({'a': ['x', 'y'], 'b': [1, 2]})
+thing = mine.Thing(); weights = np.arange(1_000_000)
+table = pd.DataFrame({'a': ['x', 'y'], 'b': [1, 2]})
 def twice(x): return 2 * x
 class Model:
     def total(self): return int(self.weights.sum())
