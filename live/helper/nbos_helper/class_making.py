@@ -111,4 +111,23 @@ def fill_class(cls, names, others, abstract, virtual, members):
         for each in virtual:
             abc.ABCMeta.register(cls, each)
     for name, state in (members or {}).items():
-        vars(cls.__members__[name]).update(state)
+        member = cls.__members__[name]
+        declared = member._value_
+        vars(member).update(state)
+        if member._value_ is not declared and type(declared) not in (str, bytes, int):
+            replace_enum_value(cls, declared, member._value_)
+
+
+def replace_enum_value(cls: type, old: object, new: object) -> None:
+    """An enum is made with copies of its values. One such as `object()` equals only itself."""
+    def swap(each: object) -> object:
+        return new if each is old else each
+
+    tables = [each for name, each in vars(cls).items() if name in ENUM_INTERNALS]
+    for table in tables:
+        if type(table) is dict:
+            if any(key is old for key in table):
+                table[new] = table.pop(old)
+            tables += [each for each in table.values() if type(each) is list]
+        elif type(table) is list:
+            table[:] = map(swap, table)

@@ -165,6 +165,9 @@ def attributes_of(cls):
 def can_become(cls, declared):
     """Whether an existing class can be changed into the declared one."""
     ours = declaration_of(cls)
-    return all(
-        ours[key] == declared[key] for key in ('meta', 'layout', 'weak', 'boundary')
-    )
+    if not all(ours[key] == declared[key] for key in ('meta', 'weak', 'boundary')):
+        return False
+    if issubclass(cls, enum.Enum):
+        # The declared values are copies, which need not equal the originals.
+        return list(cls.__members__) == [name for name, _, _ in declared['layout']]
+    return ours['layout'] == declared['layout']
