@@ -3,6 +3,7 @@
 import importlib.util
 import os
 import shutil
+import sys
 import tempfile
 
 from kernel_pair import HELPER, Kernel
@@ -127,6 +128,15 @@ CHECKED = [
     ('', 'df.head()', '', ''),
 ]
 
+LAZY_CHECKED = [
+    ('', 'lazy import torch as postponed', '', ''),
+    ('', 'lazy import torch as postponed\npostponed.ones(1)', 'torch', ''),
+    ('lazy import torch as postponed', 'postponed.ones(1)', 'torch through postponed', ''),
+    ('lazy import statistics as stats', 'stats.mean([1])', '', ''),
+    ("os.mkdir('parts'); [open(f'parts/{name}.py', 'w').close() for name in ('__init__', 'gpu')]\n"
+     'import parts as whole\nlazy import parts.gpu', 'whole.gpu', 'parts.gpu', ''),
+]
+
 CPU_TORCH = [
     'from torchvision import datasets, models, transforms as T\nfrom torch import nn',
     'steps = T.Compose([T.RandomRotation(5), T.RandomCrop(8), T.ToTensor(), T.Normalize(0, 1)])',
@@ -183,7 +193,7 @@ def main(kernel: Kernel) -> None:
 
     run_free(FREE + (SEABORN if importlib.util.find_spec('seaborn') else []))
     must_run("assert not {'torch', 'jax', 'tensorflow', 'cupy', 'numba'} & set(sys.modules)")
-    check(CHECKED)
+    check(CHECKED + LAZY_CHECKED * (sys.version_info >= (3, 15)))
     # The check cannot see that this call unpickles, and so imports a GPU library.
     must_run("open('f.npy', 'wb').write(b'ctorch\\nzeros\\n.')")
     code = "try: np.load('f.npy', None, True)\nexcept Exception: pass"

@@ -91,10 +91,9 @@ def with_explicit_magic(text: str) -> str:
 
 def check_cell(cell: Cell) -> None:
     walk, names = Walk(cell), HELPER.shell.user_ns
-    for paths in cell.imports.values():
-        for path in paths:
-            if imported(path) is ABSENT and not is_known(path):
-                raise MayUseGpu(f'it imports {path}')
+    for path in cell.eager_imports:
+        if imported(path) is ABSENT and not is_known(path):
+            raise MayUseGpu(f'it imports {path}')
     running = mentions_in(cell.running)
     walk.add_code(running, names)
     walk.add_rebound([*cell.imports, *cell.definitions], names)

@@ -131,6 +131,8 @@ class Cell:
         self.definitions: dict[str, list[ast.stmt]] = {}
         # The dotted names of what the cell imports, by the name that each gets.
         self.imports: dict[str, list[str]] = {}
+        # Those of them that the cell imports even if it does not use their names.
+        self.eager_imports: list[str] = []
         # The base classes of the definitions, each as the parts of its dotted name.
         self.bases: list[tuple[ast.ClassDef, list[str]]] = []
         for node in parse(text):
@@ -145,9 +147,9 @@ class Cell:
             if each.name == '*' or getattr(node, 'level', 0) or each.name in UNSAFE_NAMES and start:
                 self.running.append(node)
             name = each.asname or each.name.partition('.')[0]
-            self.imports.setdefault(name, []).append(start + each.name)
-            if name not in (each.asname, each.name):
-                self.imports[name].append(name)
+            paths = [start + each.name, *([] if name in (each.asname, each.name) else [name])]
+            self.imports.setdefault(name, []).extend(paths)
+            self.eager_imports += [] if getattr(node, 'is_lazy', False) else paths
 
     def add(self, node: ast.stmt, owner: str = '') -> None:
         if isinstance(node, FUNCTIONS) and all(map(only_wraps, node.decorator_list)):

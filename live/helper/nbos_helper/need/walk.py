@@ -152,6 +152,11 @@ class Walk:
         self.add_namespace(module_names(loaded(package)))
 
     def add_namespace(self, names: Any) -> None:
+        if '__path__' in names and is_users_module(package := names.get('__name__')):
+            # After `lazy import a.b`, the first use of `a.b` runs that module.
+            for path in list(vars(sys).get('lazy_modules', ())):
+                if path.startswith(f'{package}.') and imported(path) is ABSENT:
+                    self.refuse(path)
         self.namespaces.append(names)
         for name in self.attributes:
             self.add(names.get(name))

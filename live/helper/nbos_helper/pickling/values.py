@@ -26,6 +26,7 @@ from .ended import made_and_closed
 from .whole import pickles_itself, reduce_whole
 
 CAPSULE = type(datetime.datetime_CAPI)
+FROZENDICT = getattr(builtins, 'frozendict', dict)
 SENTINEL = getattr(builtins, 'sentinel', None)
 GLOBAL_GENERATORS = (('random', '_inst'), ('numpy.random.mtrand', '_rand'))
 
@@ -58,13 +59,13 @@ def reduce_proxy(pickler, proxy):
     shown = gc.get_referents(proxy)[0]
     # Dataclasses share one among all their fields, and a class's dict belongs to its class.
     is_shared = proxy is getattr(sys.modules.get('dataclasses'), '_EMPTY_METADATA', None)
-    is_copied = is_shared or not isinstance(shown, dict) or '__doc__' in shown
+    is_copied = is_shared or not isinstance(shown, (dict, FROZENDICT)) or '__doc__' in shown
     return types.MappingProxyType, (dict(proxy) if is_copied else shown,)
 
 
 def reduce_view(pickler, view):
-    viewed = [each for each in gc.get_referents(view) if isinstance(each, dict)]
-    return view_of, (viewed[0], type(view).__name__.rpartition('_')[2])
+    viewed, = gc.get_referents(view)
+    return view_of, (viewed, type(view).__name__.rpartition('_')[2])
 
 
 def reduce_memoryview(pickler, view):
