@@ -81,7 +81,9 @@ export async function prepareKernelPython(
     ['/usr/bin/python3', '-m', 'venv', KERNEL_VENV_FOLDER],
     `Install python3-venv, ${otherwise}`,
   );
-  machine.run([python, '-m', 'pip', 'install', 'ipykernel'], `Check the network, ${otherwise}`);
+  // With Pygments 3, IPython 9.19 shows the colour codes in its tracebacks as text.
+  const packages = ['ipykernel', 'pygments==2.21.1'];
+  machine.run([python, '-m', 'pip', 'install', ...packages], `Check the network, ${otherwise}`);
   return python;
 }
 

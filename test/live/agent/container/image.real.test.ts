@@ -59,6 +59,25 @@ live(
   },
 );
 
+live("the image's tracebacks show no colour codes as text", async () => {
+  const cell = `from jupyter_client.manager import start_new_kernel
+manager, client = start_new_kernel()
+reply = client.execute_interactive('def f(): return 1 / 0\\nf()', output_hook=id)
+manager.shutdown_kernel(now=True)
+text = ''.join(reply['content']['traceback'])
+assert 'ZeroDivisionError' in text and '^[' not in text, text`;
+  const options = { HostConfig: { NetworkMode: 'none' } };
+  const words = ['python3', '-c', cell];
+  const [ended, container] = await machine.docker.run(
+    DEFAULT_IMAGE,
+    words,
+    process.stderr,
+    options,
+  );
+  await container.remove();
+  assert.is(ended.StatusCode, 0);
+});
+
 live('nbos image build reports a failed step with its last output', async () => {
   const before = await traces();
   // Whoever runs in that one is not root.
