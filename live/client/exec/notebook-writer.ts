@@ -43,7 +43,8 @@ const UNREPEATABLE = [
   'StdinNotImplementedError',
   SERVER_STOP_ERROR.ename,
 ];
-const SYNTAX_ERRORS = ['SyntaxError', 'IndentationError', 'TabError'];
+/** From Python 3.13 on, a cell that ends inside a bracket or a string raises the last one. */
+const SYNTAX_ERRORS = ['SyntaxError', 'IndentationError', 'TabError', '_IncompleteInputError'];
 /** The error with which the helper stops a cell before it runs. */
 const STATE_CHANGED = 'StateChanged';
 
