@@ -145,6 +145,8 @@ class ImportGuard:
         # Refusals are cached until the result of `surroundings()` differs from `refused_in`.
         self.refused: dict[str, Refusal] = {}
         self.refused_in: object = None
+        # The files before this load relied on them. An edit during the load then brings a retry.
+        self.first_stamps: dict[str, tuple | None] = {}
 
     def expect(self, names: Iterable[str]) -> None:
         """Starts a single trial import for the user's own modules among `names`."""
@@ -153,7 +155,11 @@ class ImportGuard:
         if self.expected and self.trial is None and sandbox.landlock_version():
             # `check` tries again, and reports the error.
             with contextlib.suppress(OSError):
-                self.trial = Trial(self.expected)
+                self.trial = self.start_trial(self.expected)
+
+    def start_trial(self, names: Sequence[str]) -> Trial:
+        self.first_stamps = self.stamps()
+        return Trial(names)
 
     def is_decided(self, name: str) -> bool:
         return name in self.passed or name in self.refused
@@ -171,7 +177,7 @@ class ImportGuard:
         while not self.is_decided(name):
             rest = [each for each in self.expected if each != name and not self.is_decided(each)]
             try:
-                trial, self.trial = self.trial or Trial([name, *rest]), None
+                trial, self.trial = self.trial or self.start_trial([name, *rest]), None
                 results = trial.finish()
             except OSError as error:
                 results = {name: Refusal('untried', UNTRIED % (name, error_text(error)))}
@@ -183,17 +189,20 @@ class ImportGuard:
         if name in self.refused:
             raise ImportRefused(self.refused[name].message, self.refused[name].kind, name)
 
-    def surroundings(self) -> object:
-        """A fingerprint of files, path and environment. Retry failed imports when it changes."""
+    def stamps(self) -> dict[str, tuple | None]:
         stems = [os.path.join(folder, *name.split('.')) for name in IMPORT_FOLDERS.ran_in
                  for folder in IMPORT_FOLDERS.folders_of(name.partition('.')[0])]
         paths = [*(stem + end for stem in stems for end in ('.py', '/__init__.py')),
                  *(each for each in sys.path if os.path.basename(each) in PACKAGE_FOLDERS),
                  *(path for each in self.refused.values() for path in each.paths)]
+        return {path: self.first_stamps.get(path, stamp_at(path)) for path in paths}
+
+    def surroundings(self) -> object:
+        """A fingerprint of files, path and environment. Retry failed imports when it changes."""
         # Each lease changes some variables.
         environment = {key: text for key, text in os.environ.items()
                        if not key.startswith(('CUDA_', 'NBOS_'))}
-        return {path: stamp_at(path) for path in paths}, list(sys.path), environment
+        return self.stamps(), list(sys.path), environment
 
     @contextlib.contextmanager
     def importing_unasked(self) -> Iterator[None]:
@@ -201,6 +210,7 @@ class ImportGuard:
         if self.thread is not None:
             yield
             return
+        self.first_stamps = self.stamps() if self.refused else {}
         if self.refused and self.surroundings() != self.refused_in:
             self.refused.clear()
         self.thread = get_ident()
@@ -215,6 +225,7 @@ class ImportGuard:
                 self.trial.stop()
             self.thread, self.trial, self.passed, self.expected = None, None, set(), []
             self.refused_in = self.surroundings() if self.refused else None
+            self.first_stamps = {}
 
 
 IMPORT_GUARD = ImportGuard()

@@ -66,13 +66,14 @@ def has_work() -> bool:
     return bool(failed_records() or modules_with_waiting_values())
 
 
-def surroundings() -> object:
+def surroundings(of_imports: object = None) -> object:
     """A fingerprint of everything that failed loads depend on. They are retried when it changes."""
     errors = [each.unloaded.error for each in failed_records()]
     files = [each.filename for each in errors if isinstance(each, OSError)]
     missing = [each.name for each in errors if isinstance(each, ImportError) and each.name]
     files += [name.replace('.', '/') + end for name in missing for end in ('', '.py')]
-    return IMPORT_GUARD.surroundings(), [stamp_at(each) for each in files if type(each) is str]
+    return (of_imports or IMPORT_GUARD.surroundings(),
+            [stamp_at(each) for each in files if type(each) is str])
 
 
 def wanted_modules() -> set[str | None]:
@@ -95,7 +96,7 @@ def after_load() -> None:
     for record in REGISTRY.unloaded():
         record.unloaded.accept_stand_ins()
     if has_work() and Retry.seen is None:
-        Retry.seen = surroundings()
+        Retry.seen = surroundings(IMPORT_GUARD.refused_in)
     Retry.imported = wanted_modules() & sys.modules.keys()
 
 
