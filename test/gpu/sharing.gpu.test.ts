@@ -34,8 +34,10 @@ onPretend(
     const ann = await lab.notebook();
     await lab.untilShown(lab.start(ann, '!echo begun; sleep 3600'), /begun/);
     assert.is((await hours()).used, 0);
-    await lab.notebook(7_000);
-    assert.ok((await hours()).used > 0);
+    // The cell that starts CUDA may end before the next reading of nvidia-smi shows that.
+    const stop = await lab.train(await lab.notebook(7_000));
+    await lab.until('the training is charged', async () => (await hours()).used > 0);
+    await stop();
     await lab.interrupt(ann);
   },
 );
