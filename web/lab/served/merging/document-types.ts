@@ -18,6 +18,7 @@ export interface CellModel {
 
 export interface NotebookModel {
   dirty: boolean;
+  readonly contentChanged: Signal;
   readonly cells: Iterable<CellModel>;
   readonly sharedModel: {
     transact(change: () => void, isUndoable: boolean): void;

@@ -92,7 +92,13 @@ export class NotebookFileSync {
   save(options: object): Promise<FileModel> {
     return this.#queue(async () => {
       for (let round = 1; ; round++) {
-        const content = this.context.model.toJSON();
+        const { model } = this.context;
+        const content = model.toJSON();
+        let hasChanged = false;
+        const onChange = (): void => {
+          hasChanged = true;
+        };
+        model.contentChanged.connect(onChange);
         const replaces = this.#mayOverwrite ? undefined : this.#base?.hash;
         try {
           const saved = await this.#contents.save(this.context.path, {
@@ -102,9 +108,13 @@ export class NotebookFileSync {
           });
           this.setBase({ content, hash: saved.hash ?? '' });
           this.#mayOverwrite = false;
+          // From 4.7 on, JupyterLab takes a merge during its save for a change that is not saved.
+          if (!hasChanged) model.dirty = false;
           return saved;
         } catch (error) {
           if (statusOf(error) !== 412 || round === MAX_SAVES || !(await this.#merge())) throw error;
+        } finally {
+          model.contentChanged.disconnect(onChange);
         }
       }
     });
