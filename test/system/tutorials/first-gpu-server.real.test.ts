@@ -12,11 +12,16 @@ import { testWithPart } from '../../support/skip.ts';
 import { missingServer, Server } from '../install/server.ts';
 import { assertPrinted, readSteps } from './page.ts';
 
-/** The test's server has no network, so it links exactly the named packages instead. */
+/**
+ * The test's server has no network, so it links exactly the named packages instead. They are built
+ * for the tests' Python, which is not Debian's.
+ */
 function withoutNetwork(line: string): string {
   const script = '/opt/notebookos/test/system/install/link_packages.py';
   const link = `${realpathSync(CUDA)}/bin/python ${script} /opt/lab/lib/*/site-packages`;
-  return line.replace('/opt/lab/bin/pip install', link);
+  return line
+    .replace('python3 -m venv', `${realpathSync(`${CUDA}/bin/python`)} -m venv`)
+    .replace('/opt/lab/bin/pip install', link);
 }
 
 /** Runs the doctor beside the service, and checks its report. Returns what it printed. */
