@@ -28,7 +28,7 @@ export interface SaveLoadTrialOptions extends Pick<KernelMeta, 'argv' | 'env'> {
   sockets: string;
 }
 
-/** Neither field is set if kernels can move. */
+/** The result of saving a variable in one kernel and loading it in another; empty on success. */
 export interface SaveLoadResult {
   /** Why the variable did not arrive. */
   failure?: string | undefined;
@@ -104,7 +104,8 @@ async function runCell(kernel: KernelRuntime, code: string): Promise<CellResult>
     attempt: 1,
     count: 1,
     devices: [],
-    // A failed probe would stop the cell in the second kernel.
+    // If the helper does not support this Python, the second kernel would refuse its first cell
+    // with StateChanged. The doctor reports that separately, so let the cell run.
     losses: { accepted: 'pins' },
     request: {
       v: 1,

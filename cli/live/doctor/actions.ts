@@ -210,14 +210,14 @@ function unusedOptionsOf({ config }: Settings): string[] {
   return found;
 }
 
-/** The host's container settings, with the image that the site in `data` has stored. */
+/** The container settings to check. The default image is the one in the site's cluster.json. */
 function dockerOf(host: Settings, data: string): DockerSettings | undefined {
   const docker = resolveDockerSettings(host, undefined);
   if (docker === undefined || (host.image ?? host.keys) !== undefined) return docker;
   try {
     return { ...docker, image: readClusterFile(data)?.docker?.image ?? docker.image };
   } catch {
-    // The doctor must also run where the data directory is damaged or closed.
+    // cluster.json is damaged, or this user may not read it. Check the default image instead.
     return docker;
   }
 }

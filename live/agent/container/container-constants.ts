@@ -1,13 +1,13 @@
-/** The kernels' image of a new site, which stores this name. */
+/** The kernel image for new sites. A site saves this name in its settings when it is created. */
 export const DEFAULT_IMAGE = 'notebookos/kernel:2';
 
 /**
- * The image of a site file or a joining host that names none, as those written before 0.10.0 do.
- * All hosts of a site need the same Python, and a host cannot tell how old its site is.
+ * The kernel image to use when a site's settings name no image. It has Python 3.11, because sites
+ * created before 0.10.0 name none, and their users' packages and saved functions need that Python.
  */
 export const UNNAMED_IMAGE = 'notebookos/kernel:1';
 
-/** An image that `nbos image build` makes by its name. */
+/** A kernel image whose name tells `nbos image build` which Python and packages to install. */
 export interface StockImage {
   readonly name: string;
   readonly python: string;
