@@ -11,6 +11,29 @@ import weakref
 from IPython import get_ipython
 
 
+class HelperLock:
+    """Held while the helper reads or loads variables. Reentrant, as for nbos.save() in a cell."""
+
+    def __init__(self) -> None:
+        self.lock = threading.RLock()
+        self.owners: list[int] = []
+
+    def acquire(self, blocking: bool = True) -> bool:
+        is_acquired = self.lock.acquire(blocking)
+        if is_acquired:
+            self.owners.append(threading.get_ident())
+        return is_acquired
+
+    def release(self, *raised: object) -> None:
+        self.owners.pop()
+        self.lock.release()
+
+    def is_mine(self) -> bool:
+        return threading.get_ident() in self.owners
+
+    __enter__, __exit__ = acquire, release
+
+
 class HelperState:
     """Everything that the helper knows of its kernel; there is one, `HELPER`.
 
@@ -55,8 +78,7 @@ class HelperState:
         # The messages of comms that are being handled, and the event loops that have handled any.
         self.comm_messages = []
         self.comm_loops = weakref.WeakSet()
-        # Reentrant: nbos.save() in a cell, then the cell's own record.
-        self.lock = threading.RLock()
+        self.lock = HelperLock()
 
 
 HELPER = HelperState(get_ipython())

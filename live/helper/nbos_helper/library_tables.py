@@ -10,7 +10,7 @@ import itertools
 import re
 import sys
 import types
-from collections import OrderedDict, defaultdict, deque
+from collections import OrderedDict, defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
@@ -21,7 +21,6 @@ from .internals import addresses
 from .naming import EXPORTS, is_installed, is_of_library, module_names, modules_stamp, type_name
 from .problems import MAY_LOSE_SETTINGS, losing
 from .support import UNWATCHED_MODULES
-from .tested_libraries import TESTED
 
 SETTINGS_NAME = re.compile('setting|config|option|opts|defaults', re.IGNORECASE)
 REGISTRY_NAME = re.compile('regist', re.IGNORECASE)
@@ -29,8 +28,6 @@ CACHE_NAME = re.compile('cache|memo|seen|visited', re.IGNORECASE)
 # The usual name of a class's dict that all instances use as their attributes.
 SHARED_STATE = '_shared_state'
 DICTS = (dict, OrderedDict, defaultdict)
-# By id, because a metaclass can define how its classes are hashed.
-SIZED = frozenset(map(id, (list, set, deque, *DICTS)))
 # Larger dicts are data.
 MOST_ENTRIES = 2_000
 # Tables that are checked together, in C.
@@ -42,15 +39,10 @@ def fingerprint(dicts: tuple) -> int:
     return addresses(gc.get_referents(*dicts))
 
 
-def items_of(container: Any) -> tuple[int, list]:
-    """Its length, and its items unless it is data."""
-    return len(container), gc.get_referents(container) if len(container) <= MOST_ENTRIES else []
-
-
 class Table:
     """`address` is the module's name and the attributes that lead from there to the table."""
 
-    __slots__ = ('address', 'entries', 'at_import', 'by_imports', 'is_namespace', 'seen', 'held')
+    __slots__ = ('address', 'entries', 'at_import', 'by_imports', 'is_namespace', 'seen')
 
     def __init__(self, address: tuple, entries: dict, is_namespace: bool) -> None:
         self.address = address
@@ -60,10 +52,6 @@ class Table:
         self.by_imports: Mapping = NO_ENTRIES
         self.is_namespace = is_namespace
         self.seen: int | None = None
-        # What an untested library's containers held at its import.
-        self.held = NO_ENTRIES if address[0].partition('.')[0] in TESTED else {
-            key: items_of(value) for key, value in self.at_import.items()
-            if id(type(value)) in SIZED}
 
 
 class Group:
@@ -114,6 +102,7 @@ class LibraryTables:
         self.after_import_or_reload: list[Callable[[], None]] = []
         # Given the name of each module, nested or not. What it returns is called after the import.
         self.around_module: AroundModule = lambda name: None
+        self.before_module: list[Callable[[str], None]] = []
 
     def start(self, ignored_packages: frozenset) -> None:
         """Of the modules that are loaded already, only namespaces and classes are watched.
@@ -122,13 +111,18 @@ class LibraryTables:
         """
         self.ignored = ignored_packages
         self.adopt(is_deep=False)
-        watch_imports(self.begin_import, self.around_module, self.end_import)
+        watch_imports(self.begin_import, self.begin_module, self.end_import)
 
     def begin_import(self) -> None:
         self.registries = {table: dict.__len__(table.entries) for table in self.registries}
         for callback in self.before_import:
             with losing(MAY_LOSE_SETTINGS):
                 callback()
+
+    def begin_module(self, name: str) -> 'Callable[[], None] | None':
+        for callback in self.before_module:
+            callback(name)
+        return self.around_module(name)
 
     def end_import(self) -> None:
         """What an import has registered is no change: every process that imports it has that."""

@@ -5,13 +5,12 @@ Use these in place of a handler that catches every exception.
 
 from __future__ import annotations
 
+from .loss import Loss
+
 ERROR_CHARS = 200
 MAY_LOSE_SETTINGS = 'a change to a library could not be followed, and may be lost in a move'
-UNRESTORED = (
-    '%s could not be restored whole in this process (%s). Run the cells that set it up again.'
-)
-UNCACHED = ('these functions have lost their cached results in this process, so a call may '
-            'return another value or object than before')
+# The causes of losses for which the previous process had a pin.
+FORESEEN = ('cache', 'made anew')
 
 
 class ImportRefused(Exception):
@@ -29,33 +28,31 @@ class Problems:
     unrestored: dict[str, str] = {}
     # A consequence → its error, or '' once the user has been told.
     others: dict[str, str] = {}
-    # The cached functions that are in a note of this process.
-    uncached: set[str] = set()
     # The entries of `others` that say what this process has, and a new one may lack.
     at_risk: set[str] = set()
-    # The entries of `others` for which the previous process had a pin.
-    foreseen: set[str] = {UNCACHED}
+    # What loading the state could not bring back → whether the user has been told.
+    found: dict[Loss, bool] = {}
 
     @staticmethod
-    def take_foreseen() -> list[str]:
-        due = {what: error for what, error in Problems.others.items()
-               if error and what in Problems.foreseen}
-        Problems.others.update(dict.fromkeys(due, ''))
-        return [f'{what} ({error}).' for what, error in due.items()]
+    def take_foreseen() -> list[Loss]:
+        due = [loss for loss, is_told in Problems.found.items()
+               if not is_told and loss.cause in FORESEEN]
+        Problems.found.update(dict.fromkeys(due, True))
+        return due
 
     @staticmethod
-    def take_notes() -> list[str]:
-        notes = [UNRESTORED % each for each in Problems.unrestored.items()]
-        notes += [f'{what} ({error}).' for what, error in Problems.others.items() if error]
+    def take_losses() -> list[Loss]:
+        due = [Loss('unrestored', *each) for each in Problems.unrestored.items()]
+        due += [Loss('failure', what, error) for what, error in Problems.others.items() if error]
+        due += [loss for loss, is_told in Problems.found.items() if not is_told]
         Problems.unrestored, Problems.others = {}, dict.fromkeys(Problems.others, '')
-        return notes
+        Problems.found = dict.fromkeys(Problems.found, True)
+        return due
 
 
-def note_uncached(names: list[str]) -> None:
-    """Adds to the one note that is due."""
-    if fresh := [f'`{each}`' for each in names if each not in Problems.uncached]:
-        Problems.uncached.update(names)
-        Problems.others[UNCACHED] = ', '.join(filter(None, [Problems.others.get(UNCACHED), *fresh]))
+def note_loss(cause: str, subject: str, detail: str = '') -> None:
+    """The user is told once in this process."""
+    Problems.found.setdefault(Loss(cause, subject, detail), False)
 
 
 def error_text(error: BaseException) -> str:

@@ -3,7 +3,7 @@
 Run by the interpreter whose ipykernel is under test: `python3 kernel_pair.py SCENARIO…` prints
 each scenario with what it gave. A scenario is blocks of a command, its code, `----` and the output:
 
-  cell [silent] [unloadable] [stdin=TEXT] [interrupt=SECONDS] [accepted=none|pins]
+  cell [silent] [guest] [unloadable] [stdin=TEXT] [interrupt=SECONDS] [accepted=none|pins]
                     runs on the executor; its record is applied on the standby. Without `accepted`,
                     the user has accepted all losses, so notes report them and the cell runs
   lost              runs on the executor; its record is not applied
@@ -263,6 +263,8 @@ class Pair:
             self.count += 1
         options = dict(word.split('=') for word in words if '=' in word)
         nbos = {'record': 'c%d' % self.cells, 'count': self.count}
+        if 'guest' in words:
+            nbos['guest'] = True
         accepted = options.get('accepted', 'all')
         nbos['losses'] = {} if accepted == 'none' else {'accepted': accepted}
         if 'interrupt' in options:

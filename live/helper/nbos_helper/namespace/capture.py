@@ -172,6 +172,7 @@ def capture(user_ns, reached, registry, tracker, limits):
         for name in question.deleted:
             del registry.bound[name]
             registry.opaque.pop(name, None)
+            registry.causes.pop(name, None)
             registry.remarks.pop(('n', name), None)
         for unit_id in question.patches:
             question.units[unit_id].witness.has_news = False
@@ -429,6 +430,7 @@ def hold_back(registry: Registry, record: UnitRecord, reason: str) -> None:
     record.travels = False
     record.witness = None
     record.reasons = {key: reason for kind, key in record.roots if kind == 'n'}
+    registry.causes.update(dict.fromkeys(record.reasons, {'unsaved'}))
     registry.index.update(record)
 
 

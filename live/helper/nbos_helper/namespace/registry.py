@@ -159,6 +159,10 @@ class Registry:
         self.waiting_classes = {}
         # process ids of data loaders' workers that wait for the next epoch
         self.idle_workers = set()
+        # process ids of the workers of pools that variables hold
+        self.pool_workers = set()
+        # name with a reason -> `findings.causes` of its last pickle in this process
+        self.causes = {}
         # root -> how its last pickle will differ in a new process (`findings.remarks`), if at all
         self.remarks = {}
         # units whose pickle the last capture found unchanged, although their objects may differ

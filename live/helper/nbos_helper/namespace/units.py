@@ -266,7 +266,9 @@ def reasons_of(run, dump):
         # A result that a cell only showed must not keep the kernel on its host.
         notes.pop(LIVE_GRAPH, None)
     reason = '; '.join(list(notes)[:REASONS_SHOWN])
-    return {shown_name(run, root): reason for root in dump.roots} if reason else {}
+    reasons = {shown_name(run, root): reason for root in dump.roots} if reason else {}
+    run.registry.causes.update(dict.fromkeys(reasons, dump.findings.causes))
+    return reasons
 
 
 def is_output(name):

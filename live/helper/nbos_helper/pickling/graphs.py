@@ -23,9 +23,9 @@ class HookInTheWay(BaseException):
     """Reading a saved tensor would have run Python code."""
 
 
-def search_graph(node: Any) -> 'tuple[Fate | None, list, bool]':
+def search_graph(node: Any) -> 'tuple[Fate | None, list, bool, list]':
     """(what `backward()` raises, None while the graph is of use; the leaves that it would reach;
-    whether `backward()` has freed a part of the graph).
+    whether `backward()` has freed a part of the graph; the nodes that cells have made).
 
     A `backward()` that fails halfway has given some leaves their gradients. So its error is known
     only when a node that raises stands before every leaf.
@@ -47,7 +47,9 @@ def search_graph(node: Any) -> 'tuple[Fate | None, list, bool]':
         left_behind = left_behind or fate
         reads += len(saved_names(type(node)))
         waiting += [each for each, _ in node.next_functions]
-    return left_behind or (None if leaves or waiting else refusal), leaves, refusal is not None
+    made = [each for each in seen if type(each).__name__ != 'AccumulateGrad']
+    fate = left_behind or (None if leaves or waiting else refusal)
+    return fate, leaves, refusal is not None, made
 
 
 @functools.lru_cache(maxsize=1024)

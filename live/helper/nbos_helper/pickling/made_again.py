@@ -66,7 +66,7 @@ def reduce_hash(pickler, value):
     except TypeError:
         # of any length, which is asked for
         return NotImplemented
-    pickler.leave_behind(f'hash {value.name}: it cannot be updated elsewhere')
+    pickler.leave_behind(f'hash {value.name}: it cannot be updated elsewhere', 'placeholder')
     return CarriedHash, made
 
 

@@ -68,6 +68,8 @@ class Findings:
         # reasons of what was replaced by placeholders, and whether this process has some of it
         self.notes = []
         self.has_refused = False
+        # what a new process would lack for that, as keys of `CAUSES` in loss.py
+        self.causes = set()
         # how values that do travel will differ in a new process; each keeps the process
         self.remarks = []
         # paths that a process opens for writing when it loads what was met
@@ -190,12 +192,14 @@ class ReducerOverride:
         reason = error if isinstance(error, str) else f'{type(error).__name__}: {error}'
         return self.placeholder(UNPICKLABLE + type_name(type(obj)), reason[:300])
 
-    def leave_behind(self, note):
+    def leave_behind(self, note: str, cause: str = 'unsaved') -> None:
+        """By default the loss is silent: nothing in the loaded value raises an error for it."""
         self.findings.has_refused = True
         self.findings.notes.append(note)
+        self.findings.causes.add(cause)
 
-    def placeholder(self, what, reason):
-        self.leave_behind(f'{what}: {reason}')
+    def placeholder(self, what: str, reason: str, cause: str = 'placeholder') -> tuple:
+        self.leave_behind(f'{what}: {reason}', cause)
         return Placeholder, (what, reason)
 
 
@@ -314,6 +318,7 @@ def pickle_placeholders(run: object, items: list, reason: str) -> tuple:
     stand_ins = [(kind, key, Placeholder('value of ' + key, reason)) for kind, key, _ in items]
     body, pickler = pickle_with(StatePickler, run, stand_ins, True)
     pickler.findings.has_refused = True
+    pickler.findings.causes.add('placeholder')
     return body, pickler
 
 

@@ -11,10 +11,15 @@ from typing import Any
 from .calls import Call
 from .idle_parts import made_again, note_file
 from .sqlite import database_obstacle
+from ..loss import rerun_advice
 from ..naming import full_name, type_name
-from ..wire import STREAMS, closed_file, set_plain, standard_stream
+from ..origins import cell_of_iterator
+from ..support import entry_for
+from ..wire import STREAMS, Placeholder, closed_file, set_plain, standard_stream
+from ..wire.placeholders import LEFT_OVER
 
 WIDGET = 'widget'
+LOADER_ITERATOR = 'data loader iterator'
 
 
 def of_file(file):
@@ -83,7 +88,21 @@ REFUSED = {
     full_name(contextvars.Context): 'context',
     full_name(contextvars.Token): 'context token',
     'ipywidgets.widgets.widget.Widget': WIDGET,
-    'torch.utils.data.dataloader._BaseDataLoaderIter': 'data loader iterator',
+    'torch.utils.data.dataloader._BaseDataLoaderIter': LOADER_ITERATOR,
+}
+# class → whether an object has work under way, whose end a placeholder does not show.
+AT_WORK = {
+    'threading.Thread': lambda thread: thread.is_alive(),
+    'subprocess.Popen': lambda child: True,
+    'multiprocessing.process.BaseProcess': lambda child: child._popen is not None,
+    'multiprocessing.pool.Pool': lambda pool: bool(pool._cache),
+    'concurrent.futures.process.ProcessPoolExecutor': lambda pool: bool(pool._pending_work_items),
+    'weakref.finalize': lambda finalizer: finalizer.alive,
+}
+# class → the child processes that only serve an object, and so are no loss of their own.
+WORKERS = {
+    'multiprocessing.pool.Pool': lambda pool: pool._pool,
+    'concurrent.futures.process.ProcessPoolExecutor': lambda pool: (pool._processes or {}).values(),
 }
 # Every class of these that is not an exception or an enum.
 REFUSED_PACKAGES = {
@@ -159,9 +178,25 @@ def reduce_refused(pickler, obj):
         note_file(pickler.findings, obj, reduced)
         return reduced
     what = refusal_of(type(obj))
+    if what == LOADER_ITERATOR:
+        return reduce_loader_iterator(pickler, obj)
     name = type_name(type(obj))
     what = what(obj) if callable(what) else what if what == name else f'{what} of type {name}'
-    return pickler.placeholder(what, 'it cannot be saved')
+    workers, is_at_work = entry_for(WORKERS, type(obj)), entry_for(AT_WORK, type(obj))
+    pickler.run.registry.pool_workers.update(
+        getattr(each, 'pid', None) for each in (workers(obj) if workers else ()))
+    cause = 'unsaved' if is_at_work and is_at_work(obj) else 'placeholder'
+    return pickler.placeholder(what, 'it cannot be saved', cause)
+
+
+def reduce_loader_iterator(pickler: Any, batches: Any) -> tuple:
+    """An iterator that only its own cell has used is a leftover, together with its workers."""
+    pickler.run.registry.idle_workers.update(each.pid for each in vars(batches).get('_workers', ()))
+    count = cell_of_iterator(batches)
+    if count is None:
+        return pickler.placeholder(LOADER_ITERATOR, 'it cannot be saved')
+    pickler.leave_behind(f'{LOADER_ITERATOR}: {LEFT_OVER}', 'loader')
+    return Placeholder, (LOADER_ITERATOR, LEFT_OVER, rerun_advice('loader', [count]))
 
 
 def reduce_placeholder(pickler, obj):

@@ -11,8 +11,9 @@ from typing import Any
 from ..buffers.memory import OUT_OF_BAND_BYTES, PICKLE_PROTOCOL, untyped_storage
 from ..gpu.copies import SKIPPED
 from ..internals import buffer_at, read_bytes
+from ..origins import cells_of_nodes
 from ..wire import (
-    GRAPH_LEFT_BEHIND, as_subclass, call, in_inference_mode, make_computed, make_storage,
+    as_subclass, call, graph_left_behind, in_inference_mode, make_computed, make_storage,
     make_tensor, set_tensor, storage_on_array,
 )
 from .arrays import vars_of
@@ -72,10 +73,10 @@ def take_apart(torch, pickler, tensor):
     if type(tensor) is torch.nn.Parameter and is_shared_with_processes(tensor):
         pickler.leave_behind(SHARED_MEMORY)
     if node is not None:
-        fate, leaves, is_freed = search_graph(node)
+        fate, leaves, is_freed, nodes = search_graph(node)
         if fate is None and not is_freed and id(tensor) not in pickler.run.recomputed:
-            pickler.leave_behind(LIVE_GRAPH)
-        fate = tuple(fate or Fate(True, GRAPH_LEFT_BEHIND))
+            pickler.leave_behind(LIVE_GRAPH, 'graph')
+        fate = tuple(fate or Fate(True, graph_left_behind(cells_of_nodes(nodes))))
         make, arguments = make_computed, (make, arguments, type(node).__name__, fate, leaves)
     elif tensor.is_inference():
         make, arguments = in_inference_mode, (make, arguments)

@@ -23,7 +23,7 @@ from ..library_tables import LIBRARIES
 from ..naming import is_installed, is_lazy, module_names
 from ..pickling.moved_names import MovedNamesUnpickler
 from ..packages import packages_at_rest
-from ..problems import Problems, error_text, restoring, saving
+from ..problems import Problems, error_text, note_loss, restoring, saving
 from ..support import ABSENT, ADAPTERS, PROCESS_VARIABLES, SETTINGS, adapter
 from .directories import Identity, NotebookFolder, found_again, identity_of, inode_at
 from .figures import close_figures_except, figure_managers
@@ -218,8 +218,7 @@ class WorkingDirectory:
         elif inode_at('.') != identity[1]:
             chdir(found_again(identity))
             if inode_at('.') != identity[1]:
-                Problems.others['check `%pwd` before you use relative paths'] = (
-                    f'{value} is another directory than before')
+                note_loss('directory', value)
 
 
 @adapter('environment', early=True)

@@ -1,120 +1,190 @@
 """Finds state in untested libraries that no rule saves: counters, generators, native code.
 
-The library matrix shows that such state changes no result in a tested library.
+A library has such state once an object inside it differs from what its import left. State in native
+code cannot be seen, so it counts once a cell can have called the library. The library matrix shows
+that such state changes no result in a tested library.
 """
 
 from __future__ import annotations
 
-import dis
-import enum
 import gc
-import operator
 import sys
 import types
 from importlib.machinery import EXTENSION_SUFFIXES
-from typing import Any
 
 from ..lazy_imports import has_resolved_to
-from ..library_tables import LIBRARIES, SIZED, Table, items_of, namespace_of
-from ..naming import full_name, module_names
+from ..library_tables import LIBRARIES
+from ..loss import Loss
+from ..naming import is_importable, is_of_package, module_names
 from ..wire import Absent
-from ..wire.caches import CACHED_FUNCTION
+from .ambient import START
 from .libraries import Changes
+from .library_snapshot import Snapshot, Watched, is_same
 from .own_modules import OwnValues, variable_name
-from .untested import MOST_DEPTH, Untested, modules_of, untested_packages
+from .untested import Untested, packages_of, untested_packages
 
-# Objects that change in place whenever they are used.
-ADVANCING = frozenset((
-    'itertools.count', 'itertools.cycle', 'random.Random', 'numpy.random.mtrand.RandomState',
-    'numpy.random._generator.Generator',
-))
+# Of one variable of the user's modules.
+MAX_PARTS = 100
 
 
 class LibraryState:
-    # package → why it keeps the process. An entry stays, because the state does.
-    found: dict[str, str] = {}
-    # The variables of the user's modules that hold an object of such a library.
-    shared: list[str] = []
+    # package → its snapshot, until it has changed. Any package may come to be used later.
+    snapshots: dict[str, Snapshot] = {}
+    # package → the variable that has changed. An entry stays, because the state does.
+    changed: dict[str, str] = {}
+    # The packages that have native code.
+    native: set[str] = set()
+    # The modules that have a place in a snapshot, or need none.
+    modules: set[str] = set()
+    # The packages that were compared when the running import began, or came to them.
+    compared: set[str] = set()
 
 
-def look_for_library_state() -> bool:
-    """Returns whether the findings have changed. Reads many tables, so call it between cells."""
-    if not Untested.used:
-        return False
-    before = library_state_reasons()
-    Changes.is_due |= Changes.is_put_off
-    Changes.look()
-    packages = Untested.used - LibraryState.found.keys()
-    for table in list(LIBRARIES.tables.values()) if packages else ():
-        package = table.address[0].partition('.')[0]
-        if package in packages and (key := unsaved_entry(table)) is not None:
-            packages.remove(package)
-            LibraryState.found[package] = f'its variable {".".join(table.address)}.{key}'
-    for name, module in list(sys.modules.items()) if packages else ():
-        package = str(name).partition('.')[0].lstrip('_')
-        if package in packages and is_native(module):
-            LibraryState.found[package] = 'its native code'
-    # The import may have given the object to the library, which then keeps the new import's.
-    LibraryState.shared = [
-        variable_name(key) for key, value in OwnValues.take().items()
-        if Untested.used & untested_packages(modules_of(value, MOST_DEPTH))]
-    return library_state_reasons() != before
+def is_foreign(changed: Watched | None, package: str) -> bool:
+    """Whether the object belongs to Python or to a tested library, as `os.environ` does."""
+    owners = set()
+    while changed is not None and changed.parent is not None:
+        owners.add(id(changed.obj))
+        changed = changed.parent
+    others = [module_names(module) for name, module in list(sys.modules.items())
+              if type(name) is str and name != '__main__' and name.partition('.')[0] != package
+              and (not untested_packages([name]) or name in START['modules'])]
+    return any(not owners.isdisjoint(map(id, list(names.values()))) for names in others)
 
 
-def is_native(module: object) -> bool:
-    return str(module_names(module).get('__file__')).endswith(tuple(EXTENSION_SUFFIXES))
-
-
-def unsaved_entry(table: Table) -> object:
-    """The key of an entry that differs from that of a new import and is not saved, or None."""
-    entries = dict(dict.items(table.entries))
-    saved = {*Changes.settings.get(table.address, ()), *Changes.code.get(table.address, ())}
-    for key, value in entries.items():
-        if key in saved or str(key)[:2] == '__' or issubclass(type(value), types.ModuleType):
-            continue
-        first = table.by_imports.get(key, table.at_import.get(key, Absent))
-        is_rebound = first is not value and not has_resolved_to(first, value)
-        is_altered = key in table.held and not is_rebound and differs(table.held[key], value)
-        if is_rebound or is_altered or can_hide_state(value, table.address[0]):
-            return key
-    return next((key for key in table.at_import if key not in entries), None)
-
-
-def differs(before: tuple[int, list], container: Any) -> bool:
-    length, items = items_of(container)
-    return length != before[0] or any(map(operator.is_not, items, before[1]))
-
-
-def can_hide_state(value: Any, module: str) -> bool:
-    """Whether the value may have changed inside, where no table shows it."""
-    cls = type(value)
-    if cls is CACHED_FUNCTION:
-        return value.cache_info().currsize > 0
-    if cls is types.FunctionType:
-        return is_of_package(value, module) and has_changing_closure(value)
-    is_instance = is_of_package(cls, module) and not issubclass(cls, (type, enum.Enum))
-    attributes = namespace_of(value) if is_instance else {}
-    is_unwatched = bool(attributes) and id(attributes) not in LIBRARIES.tables
-    return is_unwatched or full_name(cls) in ADVANCING
-
-
-def is_of_package(definition: Any, module: str) -> bool:
-    return str(definition.__module__).partition('.')[0] == module.partition('.')[0]
-
-
-def has_changing_closure(function: types.FunctionType) -> bool:
-    if not function.__closure__:
-        return False
-    code = function.__code__
-    if any(each.opname == 'STORE_DEREF' and each.argval in code.co_freevars
-           for each in dis.get_instructions(code)):
+def is_harmless(table: Watched, key: object) -> bool:
+    """Whether a new process has this entry too, or differs only in Python's own bookkeeping."""
+    before, now = table.before.get(key, Absent), table.obj.get(key, Absent)
+    is_special = type(key) is str and key[:2] == key[-2:] == '__'
+    if is_special or issubclass(type(now), types.ModuleType):
         return True
-    return any(id(type(each)) in SIZED or full_name(type(each)) in ADVANCING
-               for each in gc.get_referents(*function.__closure__))
+    if is_same(before, now) or has_resolved_to(before, now):
+        return True
+    # A module's `__getattr__` keeps the class or function that it has imported on demand.
+    is_definition = issubclass(type(now), (type, types.FunctionType))
+    if before is Absent and '__spec__' in table.obj and is_definition and is_importable(now):
+        return True
+    known = LIBRARIES.tables.get(id(table.obj))
+    if known is None or known.by_imports.get(key, known.at_import.get(key, Absent)) is now:
+        return known is not None
+    return is_saved(known.address, key, now)
 
 
-def library_state_reasons() -> list[str]:
-    return [*(f'the untested library {package} may keep state in {where}'
-              for package, where in sorted(LibraryState.found.items())),
-            *(f'an untested library may also hold {name}, and would get a new one'
-              for name in LibraryState.shared)]
+def is_saved(address: tuple, key: object, value: object) -> bool:
+    """Whether the entry is a setting, a hook or a patch, which a new process gets."""
+    def is_listed() -> bool:
+        return any(each.get(address, {}).get(key, Absent) is value
+                   for each in (Changes.settings, Changes.code))
+
+    Changes.is_due |= not is_listed()
+    Changes.look()
+    return is_listed()
+
+
+def compare(package: str) -> None:
+    """Notes whether the package has changed in a way that a new process would lack."""
+    snapshot = LibraryState.snapshots.get(package)
+    if snapshot is None:
+        return
+    changes = list(snapshot.changes())
+    for each, keys in changes:
+        if type(each.before) is dict:
+            keys = [key for key in keys if not is_harmless(each, key)]
+        if not keys:
+            snapshot.accept(each, [])
+        elif each.parent is not None and is_foreign(each, package):
+            snapshot.forget(each)
+        else:
+            is_variable = each.parent is None and type(keys[0]) is str
+            LibraryState.changed[package] = f'{each.path}.{keys[0]}' if is_variable else each.path
+            del LibraryState.snapshots[package]
+            return
+    if changes:
+        snapshot.settle()
+
+
+def compare_before_import(names: set[str]) -> None:
+    """What the import then changes is no loss, because a new process repeats it."""
+    for package in names - LibraryState.compared:
+        LibraryState.compared.add(package)
+        compare(package)
+
+
+def add_modules(names: set[str]) -> None:
+    """Adds modules that have been loaded to the snapshots of their packages."""
+    LibraryState.modules |= names
+    grown = set()
+    for name in sorted(each for each in names if type(each) is str):
+        package, table = name.partition('.')[0], module_names(sys.modules.get(name))
+        if str(table.get('__file__')).endswith(tuple(EXTENSION_SUFFIXES)):
+            # A private package such as `_duckdb` is the native part of another package.
+            LibraryState.native.add(package.lstrip('_'))
+        elif (untested_packages([name]) and package not in LibraryState.changed
+              and is_of_package(name) and LIBRARIES.is_library(name, table)):
+            if package not in LibraryState.snapshots:
+                LibraryState.snapshots[package] = Snapshot(package)
+            LibraryState.snapshots[package].add_module(name, table)
+            grown.add(package)
+    for package in grown:
+        LibraryState.snapshots[package].settle()
+
+
+def follow_import() -> None:
+    """The kernel's own packages get their snapshots only once the user's code imports them."""
+    compared, LibraryState.compared = LibraryState.compared, set()
+    for snapshot in filter(None, map(LibraryState.snapshots.get, compared)):
+        changes = list(snapshot.changes())
+        for each, keys in changes:
+            snapshot.accept(each, keys)
+        if changes:
+            snapshot.settle()
+    add_modules(LIBRARIES.modules - LibraryState.modules - START['modules'])
+
+
+def watch_preloaded() -> None:
+    """Call before a cell, and after a load."""
+    wanted = Untested.used | Untested.expected
+    if wanted - LibraryState.snapshots.keys() - LibraryState.changed.keys():
+        add_modules({name for name in START['modules'] - LibraryState.modules
+                     if str(name).partition('.')[0].lstrip('_') in wanted})
+
+
+LIBRARIES.before_import.append(lambda: compare_before_import(Untested.used | Untested.expected))
+LIBRARIES.before_module.append(lambda name: compare_before_import({name.partition('.')[0]}))
+LIBRARIES.after_import_or_reload.append(follow_import)
+
+
+def library_state() -> list[tuple[str, Loss]]:
+    """Why untested libraries keep the process, each with what a new process would lack."""
+    if not Untested.used:
+        return []
+    watch_preloaded()
+    follow_import()
+    found = []
+    for package in sorted(Untested.used):
+        compare(package)
+        snapshot, is_called = LibraryState.snapshots.get(package), package in Untested.called
+        if package in LibraryState.changed:
+            where = LibraryState.changed[package]
+            found.append((f'the untested library {package} has changed its variable {where}',
+                          Loss('library', package, f'its changes to {where}')))
+        elif is_called and (package in LibraryState.native or snapshot and snapshot.hidden):
+            where = 'native code' if package in LibraryState.native else snapshot.hidden
+            found.append((f'the untested library {package} may keep state in {where}',
+                          Loss('library', package, f'whatever it kept in {where}')))
+    shared = [variable_name(key) for key, value in OwnValues.take().items()
+              if any(may_hold(package, value) for package in Untested.used & packages_of([value]))]
+    return found + [(f'an untested library may also hold {name}, and would get a new one',
+                     Loss('shared', name)) for name in shared]
+
+
+def may_hold(package: str, value: object) -> bool:
+    """Whether the import of the user's module may have given the library one of its objects.
+
+    In a new process the library would keep the new import's object, and not the restored one.
+    """
+    snapshot = LibraryState.snapshots.get(package)
+    if snapshot is None or snapshot.hidden or package in LibraryState.native:
+        return True
+    return any(id(each) in snapshot.watched
+               for each in (value, *gc.get_referents(value)[:MAX_PARTS]))

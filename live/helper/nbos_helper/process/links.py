@@ -15,14 +15,13 @@ from typing import Any
 
 from ..cell_names import READ_CHARACTERS, no_syntax_warnings
 from ..kernel import HELPER
+from ..loss import Loss
 from ..naming import is_users_module, module_names
-from ..problems import Problems
+from ..problems import Problems, note_loss
 from ..support import adapter
 from .set_up_search import CHANGES
 
 CLOCK = re.compile(r'\b(perf_counter|monotonic|default_timer)(_ns)?\(')
-COPY = '`%s` has been a copy since the kernel got a new process, so %s does not see this change'
-OTHER_CLOCK = '`%s` was read from the clock of another host, or before a reboot'
 MAX_LINKS = 200
 
 
@@ -70,11 +69,11 @@ def follow_links(tree: ast.Module) -> Iterator[str]:
                             if isinstance(each, ast.Name))
 
 
-def take_stale_uses(code: str) -> list[str]:
-    """Reads a cell that is about to run. Describes its uses of variables that lost their link."""
+def take_stale_uses(code: str) -> list[Loss]:
+    """Reads a cell that is about to run. Returns its uses of variables that lost their link."""
     if len(code) > READ_CHARACTERS or not any(map(is_stale, filter(code.__contains__, Links.of))):
         return []
-    known, rebound = set(Problems.others), set()
+    known, rebound = set(Problems.found), set()
     with contextlib.suppress(SyntaxError, ValueError, RecursionError), no_syntax_warnings():
         for statement in ast.parse(HELPER.shell.transform_cell(code)).body:
             nodes = list(ast.walk(statement))
@@ -85,9 +84,9 @@ def take_stale_uses(code: str) -> list[str]:
                            and not isinstance(statement, ast.AugAssign))
             for node in nodes:
                 list(follow_use(node, rebound))
-    fresh = {what: error for what, error in Problems.others.items() if what not in known}
-    Problems.others.update(dict.fromkeys(fresh, ''))
-    return [f'{what} ({error}).' for what, error in fresh.items()]
+    fresh = [loss for loss in Problems.found if loss not in known]
+    Problems.found.update(dict.fromkeys(fresh, True))
+    return fresh
 
 
 def is_stale(name: str) -> bool:
@@ -106,7 +105,7 @@ def follow_use(node: Any, rebound: Container[str] = ()) -> Iterator[str]:
         module, _ = Links.of.get(node.id, (None, ''))
         if module == '' and node.id not in rebound and is_stale(node.id):
             del Links.of[node.id]
-            Problems.others[OTHER_CLOCK % node.id] = 'its difference from a new reading is wrong'
+            Problems.found[Loss('clock', node.id)] = False
         return
     if isinstance(node, ast.AugAssign):
         owner, method = node.target, 'update'
@@ -117,10 +116,10 @@ def follow_use(node: Any, rebound: Container[str] = ()) -> Iterator[str]:
     else:
         return
     name = getattr(owner, 'id', '')
-    module, key = Links.of.get(name, ('', ''))
+    module, _ = Links.of.get(name, ('', ''))
     if not module or name in rebound:
         return
     if not is_stale(name):
         yield f'{name}.{method}'
     else:
-        Problems.others.setdefault(COPY % (name, module), f'import {key} again first')
+        note_loss('copy', name, module)

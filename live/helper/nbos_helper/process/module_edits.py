@@ -14,15 +14,15 @@ from types import FunctionType
 from typing import Any
 
 from ..kernel import HELPER
+from ..loss import Loss
 from ..naming import module_names, type_name
-from ..problems import Problems, noting
+from ..problems import Problems, note_loss, noting
 from .module_variables import IMPORTED
 from .settings import Autoreload
 
 # Functions, decorators, comments and blank lines: editing them changes no variable.
 INERT = re.compile(
     rb'^([ \t]*)(?:async +)?def .*\n(?:\1[ \t)].*\n|\s*?\n)*|^[ \t]*(?:[#@].*)?\r?\n', re.M)
-EDITED = 'the variables of the module %s do not have its latest edits'
 # A module → (its spec, when %autoreload last read it, the result of `text_of_run`).
 RAN: dict[str, tuple[object, float | None, tuple[int | None, bytes]]] = {}
 # The modules that have just got saved variables, each with the text that was saved too.
@@ -140,12 +140,12 @@ def follow_edits() -> None:
     while LOADED:
         name, (checksum, source) = LOADED.popitem()
         if checksum is None or checksum_on_disk(name) in (checksum, None):
-            Problems.others.pop(EDITED % name, None)
+            Problems.found.pop(Loss('unedited', name), None)
         elif reloader and reloader.enabled and (reloader.check_all or name in reloader.modules):
             # Before the next cell, %autoreload then applies the edits as the last process would.
             reloader.modules_mtimes[name] = 0
             if sources is not None:
                 sources[name] = common_source(zlib.decompress(source).decode(), source_of(name))
         elif name not in LOADED_WITH_HASH:
-            Problems.others.setdefault(EDITED % name, 'importlib.reload applies them')
+            note_loss('unedited', name)
         RAN[name] = *last_run(name), (checksum, source)

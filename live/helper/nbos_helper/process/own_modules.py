@@ -6,7 +6,7 @@ import sys
 from typing import Any
 
 from ..pickling.whole import can_travel
-from ..problems import Problems, note_uncached, noting
+from ..problems import note_loss, noting
 from ..support import MODULE_VARIABLES, place
 from ..gpu.imports import GPU_IMPORTS
 from .attached import ModuleValues
@@ -29,7 +29,6 @@ LAST_CALL = '__nbos_last_call__'
 CACHING = '__nbos_caching__'
 # The objects that the import has made, and that cannot be saved.
 UNSAVED = '__nbos_unsaved__'
-MADE_ANEW = 'the import has made %s anew in this process, without later changes'
 
 
 @place(OWN_VALUES)
@@ -124,13 +123,9 @@ def put_value(name: str, cls: str, key: str, value: Any, shared: set[int]) -> No
     if key == TEXT:
         LOADED[name] = value
         return
-    if key == CACHING:
-        note_uncached([f'{name}.{each}' for each in value])
-        return
-    if key == UNSAVED:
-        listed = ', '.join(f'`{each}`' for each in value)
-        Problems.foreseen.add(MADE_ANEW % listed)
-        Problems.others.setdefault(MADE_ANEW % listed, 'such an object cannot be saved')
+    if key in (CACHING, UNSAVED):
+        for each in value:
+            note_loss(*(('cache', f'{name}.{each}') if key == CACHING else ('made anew', each)))
         return
     # No cell can have set an attribute that is read-only.
     with contextlib.suppress(AttributeError, TypeError):

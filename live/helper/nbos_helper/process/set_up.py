@@ -16,6 +16,7 @@ from ..buffers.blobs import read_blob
 from ..cell_names import READ_CHARACTERS, no_syntax_warnings
 from ..kernel import HELPER
 from ..library_tables import namespace_of
+from ..loss import Loss
 from ..naming import is_users_module, module_names
 from ..pickling.addresses import note_source
 from ..problems import noting
@@ -39,8 +40,6 @@ from .set_up_search import (
 # ends as it did here even if a call that was not found has changed it back.
 SENT_AGAIN = frozenset('logging matplotlib numpy-options pandas-options shell warnings'.split())
 MAX_CALLS = 200
-NOTE = ('the kernel has a new process, in which these calls were not repeated: %s. Your variables '
-        'are restored, but what the calls have set inside their library may have earlier values.')
 # Magics that run the rest of the cell, or of the line, once.
 CELL_MAGICS = re.compile(r'\A(\s*%%(time|capture)\b.*\n)+')
 LINE_MAGIC = re.compile(r'^%time +', re.MULTILINE)
@@ -80,14 +79,14 @@ class Unrepeated:
         Unrepeated.moved = set(Unrepeated.names)
 
     @staticmethod
-    def take_notes() -> list[str]:
+    def take_losses() -> list[Loss]:
         if not Unrepeated.moved:
             return []
         names = [name for name, is_named in Unrepeated.names.items()
                  if name in Unrepeated.moved and not is_named]
         Unrepeated.moved = set()
         Unrepeated.names.update(dict.fromkeys(names, True))
-        return [NOTE % ', '.join(map(as_call, names))] if names else []
+        return [Loss('call', as_call(name)) for name in names]
 
     @staticmethod
     def add(name: str) -> None:

@@ -18,6 +18,7 @@ from ..cell_names import READ_CHARACTERS, no_syntax_warnings
 from ..kernel import HELPER
 from ..lazy_imports import LAZY_IMPORT, read_lazy_import
 from ..library_tables import namespace_of
+from ..loss import Loss
 from ..namespace.units import is_output
 from ..naming import class_name, full_name, is_of_package, is_users_module, type_name
 from ..support import ABSENT, adapter
@@ -26,19 +27,11 @@ from .ambient import AMBIENT
 from .module_variables import OwnModules
 from .own_modules import OWN_VALUES, OwnValues, variable_name
 from .recorded import REGISTRY
-from .world import listed
 
 OPAQUE = "its library's own code saves it, and is not tested"
-NOTE = (
-    'this kernel has a new process. The code that saved %s belongs to an untested library, and may '
-    'have left something out.'
-)
-WITHOUT_GRAPH = (
-    'this kernel has a new process. The values in %s are restored without their autograd graph, so '
-    'backward() through them raises an error.'
-)
+# The state of ipywidgets is its widgets, for which shell/pins.py has a rule.
 KERNEL_LIBRARIES = frozenset(
-    'IPython ipykernel debugpy matplotlib_inline autoreload storemagic'.split()
+    'IPython ipykernel ipywidgets debugpy matplotlib_inline autoreload storemagic'.split()
 )
 # Cell magics that run their body as Python in this process.
 PYTHON_MAGICS = re.compile(r'\A(\s*%%(time|timeit|capture|prun)\b.*\n)+')
@@ -53,39 +46,41 @@ class Untested:
     """Each set holds top-level import names."""
 
     used: set[str] = set()
+    # The used ones that a cell can have called, and has not only imported.
+    called: set[str] = set()
     # Named by an import statement that has not run yet, such as one inside a function.
     expected: set[str] = set()
     # The user's modules whose globals this process has searched.
     searched: set[str] = set()
+    # A name that an import statement of a cell binds → the packages that it can stand for.
+    aliases: dict[str, set[str]] = {}
 
     @staticmethod
-    def take() -> tuple[list[str], ...] | None:
-        # The middle element is unused, but release 0.4.0 expects three elements.
-        value = tuple(map(sorted, (Untested.used, (), Untested.expected)))
+    def take() -> tuple | None:
+        idle = dict.fromkeys(sorted(Untested.used - Untested.called))
+        value = sorted(Untested.used), idle, sorted(Untested.expected)
         return value if any(value) else ABSENT
 
     @staticmethod
-    def give(value: tuple[list[str], ...]) -> None:
+    def give(value: tuple) -> None:
         # An earlier version of the helper may have tested fewer libraries.
-        Untested.used, _, Untested.expected = (set(each) - TESTED for each in value)
+        Untested.used, idle, Untested.expected = (set(each) - TESTED for each in value)
+        # Up to release 0.9.0 the middle element is a list with another meaning.
+        Untested.called = Untested.used - (idle if type(value[1]) is dict else set())
 
 
 @adapter('caveats')
 class Caveats:
-    """({variable: its opaque classes}, the variables with autograd graphs)"""
-
-    with_graphs: list[str] = []
+    """({variable: its opaque classes}, a list that is no longer used)"""
 
     @staticmethod
-    def take() -> tuple[dict[str, list], list[str]] | None:
+    def take() -> tuple[dict[str, list], list] | None:
         opaque = {name: sorted(classes) for name, classes in REGISTRY.opaque.items()}
-        is_needed = opaque or Caveats.with_graphs or AMBIENT.values.get('caveats')
-        return (opaque, Caveats.with_graphs) if is_needed else ABSENT
+        return (opaque, []) if opaque or AMBIENT.values.get('caveats') else ABSENT
 
     @staticmethod
-    def give(value: tuple[dict[str, list], list[str]]) -> None:
+    def give(value: tuple[dict[str, list], list]) -> None:
         REGISTRY.opaque = {name: set(classes) for name, classes in value[0].items()}
-        Caveats.with_graphs = value[1]
 
 
 def opaque_variables() -> dict[str, str]:
@@ -95,10 +90,10 @@ def opaque_variables() -> dict[str, str]:
     return {name: classes[0] for name, classes in found.items() if classes}
 
 
-def opaque_in_modules() -> list[str]:
+def opaque_in_modules() -> list[Loss]:
     """The variables of the user's modules that hold an object of such a library."""
     packages = Untested.used.intersection(package for package, _ in REGISTRY.opaque[OWN_VALUES])
-    return [f'`{variable_name(key)}` ({class_name(type(value))})'
+    return [Loss('opaque', variable_name(key), class_name(type(value)))
             for key, value in OwnValues.take().items()
             if packages & untested_packages(modules_of(value, MOST_DEPTH))]
 
@@ -108,49 +103,92 @@ def untested_libraries() -> list[str]:
     return sorted(Untested.used)
 
 
-def take_caveat_notes(with_waiting: bool = False) -> list[str]:
-    """Returns notes for the starting cell about newly loaded variables that may be incomplete."""
+def opaque_losses(with_waiting: bool = False) -> list[Loss]:
+    """The newly loaded variables that may be incomplete."""
     records = list(filter(None, map(REGISTRY.units.get, REGISTRY.newly_loaded)))
     records += [each for each in REGISTRY.unloaded() if with_waiting and each.is_waiting]
     loaded = {name for record in records for _, name in record.roots}
-    opaque = [each for name, cls in opaque_variables().items() if name in loaded
-              for each in name == OWN_VALUES and opaque_in_modules() or [f'`{name}` ({cls})']]
-    graphs = [f'`{name}`' for name in Caveats.with_graphs if name in loaded]
-    return [note % listed(names, ', ') for note, names in ((NOTE, opaque), (WITHOUT_GRAPH, graphs))
-            if names]
+    return [each for name, cls in opaque_variables().items() if name in loaded
+            for each in name == OWN_VALUES and opaque_in_modules() or [Loss('opaque', name, cls)]]
+
+
+def parsed(code: str) -> ast.Module | None:
+    if len(code) > READ_CHARACTERS:
+        return None
+    try:
+        with no_syntax_warnings():
+            return ast.parse(HELPER.shell.transform_cell(PYTHON_MAGICS.sub('', code)))
+    except (SyntaxError, ValueError, RecursionError, MemoryError):
+        return None
 
 
 def expect_imports(code: str) -> None:
     """Remembers the packages that a cell imports anywhere in its text."""
-    if 'import' not in code or len(code) > READ_CHARACTERS:
+    tree = parsed(code) if 'import' in code else None
+    for node in ast.walk(tree) if tree else ():
+        is_absolute = isinstance(node, ast.ImportFrom) and node.level == 0
+        for each in node.names if is_absolute or isinstance(node, ast.Import) else ():
+            packages = untested_packages([node.module if is_absolute else each.name])
+            Untested.expected |= packages
+            if packages:
+                name = each.asname or each.name.partition('.')[0]
+                Untested.aliases.setdefault(name, set()).update(packages)
+
+
+def note_calls(code: str, names: frozenset[str] | None) -> None:
+    """Finds the packages that a cell which has run can have called. `names`: those it has used."""
+    if not (Untested.used | Untested.expected) - Untested.called:
         return
-    try:
-        with no_syntax_warnings():
-            tree = ast.parse(HELPER.shell.transform_cell(PYTHON_MAGICS.sub('', code)))
-    except (SyntaxError, ValueError, RecursionError, MemoryError):
+    tree = parsed(code) if 'import' in code else None
+    if tree is not None and names is not None:
+        others = [each for each in tree.body if not isinstance(each, (ast.Import, ast.ImportFrom))]
+        words = set(re.findall(r'\w+', ast.unparse(ast.Module(others, []))))
+        names -= set(re.findall(r'\w+', code)) - words
+    if names is None:
+        Untested.called |= Untested.used | Untested.expected
         return
-    for node in ast.walk(tree):
-        if isinstance(node, ast.Import):
-            Untested.expected |= untested_packages(each.name for each in node.names)
-        elif isinstance(node, ast.ImportFrom) and node.level == 0:
-            Untested.expected |= untested_packages([node.module])
+    user_ns = HELPER.shell.user_ns
+    Untested.called |= untested_packages(
+        module for name in names if name in user_ns
+        for module in modules_of(user_ns[name], MOST_DEPTH))
+    Untested.called.update(*(Untested.aliases.get(name, ()) for name in names))
 
 
 def find_untested(units: list[dict]) -> None:
     """Updates the used libraries after a capture. Searches only the variables that changed."""
     user_ns = HELPER.shell.user_ns
     values = [user_ns.get(name) for unit in units for name in unit['names'] if not is_output(name)]
+    in_modules = []
     for name, module in OwnModules.last_found().items():
         if name not in Untested.searched:
             Untested.searched.add(name)
-            values += namespace_of(module).values()
-    Untested.expected |= untested_packages(
-        read_lazy_import(each).module for each in values if type(each) is LAZY_IMPORT)
-    modules = {module for value in values for module in modules_of(value, MOST_DEPTH)}
+            in_modules += namespace_of(module).values()
+    lazy = [each for each in values + in_modules if type(each) is LAZY_IMPORT]
+    Untested.expected |= untested_packages(read_lazy_import(each).module for each in lazy)
     imported = {name for name in Untested.expected if name in sys.modules}
     Untested.expected -= imported
-    found = untested_packages([*modules, *imported, *HELPER.shell.extension_manager.loaded])
+    # The user's modules and IPython's extensions call libraries without a cell's naming them.
+    called = packages_of(in_modules) | untested_packages(HELPER.shell.extension_manager.loaded)
+    found = packages_of(values) | imported | called
+    # So does a tested library that returns an object of another one.
+    called |= packages_of(each for each in values
+                          if packages_of([each]) - Untested.called and not is_as_imported(each))
     Untested.used.update(filter(is_of_package, found - Untested.used))
+    Untested.called |= called
+
+
+def packages_of(values: Iterable[Any]) -> set[str]:
+    return untested_packages(each for value in values for each in modules_of(value, MOST_DEPTH))
+
+
+def is_as_imported(value: Any) -> bool:
+    """Whether an import statement can have given this value to a variable."""
+    if issubclass(type(value), (types.ModuleType, type, types.FunctionType,
+                                types.BuiltinFunctionType)):
+        return True
+    module = type_name(type(value), '__module__')
+    homes = [namespace_of(sys.modules.get(name)) for name in (module, module.partition('.')[0])]
+    return any(id(value) in map(id, list(home.values())) for home in homes)
 
 
 def modules_of(value: Any, depth: int) -> Iterator[Any]:

@@ -1,6 +1,6 @@
 """The versions of Python, of packages and of the user's modules with which the state was made.
 
-A process that loads the state compares them with its own, and one note names the differences. A
+A process that loads the state compares them with its own, and each difference is a loss. A
 process whose modules have changed on disk is the only faithful copy of its state, and says so.
 """
 
@@ -20,6 +20,7 @@ from typing import Any, NamedTuple
 
 from ..file_identity import changed_files, has_file_returned
 from ..library_tables import LIBRARIES
+from ..loss import Loss, listed
 from ..naming import module_names, type_name
 from ..packages import LOADED_PACKAGES
 from ..pickling.addresses import note_source
@@ -32,12 +33,6 @@ from .module_variables import IMPORTED
 from .recorded import REGISTRY
 from .settings import Autoreload
 
-NOTE = 'this kernel has a new process, and not everything is as it was for the last one: %s.%s'
-EDITS_APPLY = (
-    ' Functions and classes of an edited module now have the new code, while its variables keep '
-    'their saved values.'
-)
-MAX_NAMED = 10
 CONSTANTS = (int, float, str, bytes)
 
 
@@ -81,16 +76,16 @@ class Versions:
         Versions.saved, Versions.uncompared = value, dict(value['packages'])
 
     @staticmethod
-    def take_differences() -> list[str]:
+    def take_differences() -> list[Loss]:
         python, Versions.saved = Versions.saved.get('python'), {}
         here = platform.python_version()
-        found = [] if python in (None, here) else [f'Python was {python} and is {here}']
+        found = [] if python in (None, here) else [('Python', python, here)]
         loaded = Versions.of_packages()
         for name in sorted(Versions.uncompared, key=lambda name: (name[:1] == '_', name)):
             if name in loaded or (python and LOADED_PACKAGES.find(name) is None):
                 before, now = Versions.uncompared.pop(name), loaded.get(name, 'no longer installed')
-                found += [] if before == now else [f'{name} was {before} and is {now}']
-        return found
+                found += [] if before == now else [(name, before, now)]
+        return [Loss('version', name, f'was {before} and is {now}') for name, before, now in found]
 
 
 class Source(NamedTuple):
@@ -262,24 +257,18 @@ class Drift:
         return has_file_returned() or is_new
 
 
-def listed(items: list[str], separator: str) -> str:
-    more = len(items) - MAX_NAMED
-    return separator.join(items[:MAX_NAMED]) + (f'{separator}and {more} more' if more > 0 else '')
-
-
 def has_uncompared() -> bool:
     return bool(Versions.saved or Versions.uncompared or Sources.saved or ChangedFiles.untold)
 
 
-def take_change_notes() -> list[str]:
+def take_world_losses() -> list[Loss]:
     """Call before a cell, and after modules that had to wait were imported."""
     redefined, edited = Sources.take_redefined(), Sources.take_edited()
     # Do not report a file that was missing but has returned.
     untold = {path: how for path, how in ChangedFiles.untold.items()
               if how == 'replaced' or not os.path.exists(path)}
     files, ChangedFiles.untold = sorted({**untold, **changed_under_loaded()}.items()), {}
-    changes = [*(f'the module {name} was edited' for name in edited),
-               *(f'its import has defined {name} differently' for name in redefined),
-               *(f'the file {path} was {how}' for path, how in files),
-               *Versions.take_differences()]
-    return [NOTE % (listed(changes, '; '), EDITS_APPLY * bool(edited))] if changes else []
+    return [*(Loss('edited', name) for name in edited),
+            *(Loss('redefined', name) for name in redefined),
+            *(Loss('file', path, f'was {how}') for path, how in files),
+            *Versions.take_differences()]

@@ -9,6 +9,7 @@ import os
 import sys
 import threading
 import time
+from typing import NamedTuple
 
 from ..kernel import HELPER
 from ..problems import saving
@@ -30,9 +31,15 @@ SERVICE_PROCESSES.update((b'debugpy', b'pydevd'))
 THREAD_CLOCK, PROCESS_CLOCK = 6, 2
 
 
+class Activity(NamedTuple):
+    subject: str
+    state: str = 'running'
+    pid: int = 0
+
+
 def activity(idle_workers):
-    """One sentence for each thing that would be lost when the kernel moves."""
-    found = ['a callback of a widget is running'] if HELPER.comm_messages else []
+    """Each thing that would be lost when the kernel moves."""
+    found = [Activity('a callback of a widget')] if HELPER.comm_messages else []
     with saving('threads and processes'):
         found += live_threads()
         found += live_processes(idle_workers)
@@ -47,7 +54,7 @@ class Background:
     seen: object = None
 
     @staticmethod
-    def look(idle_workers: set) -> list[str]:
+    def look(idle_workers: set) -> list[Activity]:
         """Returns `activity`, and marks all variables as unchecked if any of it has run."""
         found = activity(idle_workers)
         before, Background.seen = Background.seen, object()
@@ -78,7 +85,7 @@ def progress(idle_workers: set) -> object:
 
 def live_threads():
     return [
-        'thread %s is running' % thread.name
+        Activity(f'thread {thread.name}')
         for thread in threading.enumerate()
         if not is_service_thread(thread) and not is_idle_pool_thread(thread)
     ]
@@ -150,11 +157,8 @@ def is_waiting(thread, function):
 
 
 def live_processes(idle_workers):
-    return list(map(process_text, user_processes(idle_workers)))
-
-
-def process_text(pid: int) -> str:
-    return f'process {pid} ({command_of(pid)}) is running'
+    return [Activity(f'process {pid} ({command_of(pid)})', pid=pid)
+            for pid in user_processes(idle_workers)]
 
 
 def user_processes(idle_workers):
@@ -210,10 +214,10 @@ def pending_tasks():
             continue
         for task in asyncio.all_tasks(loop):
             if not is_own_frame(getattr(task.get_coro(), 'cr_frame', None)):
-                found.append('asyncio task %s is pending' % task.get_name())
+                found.append(Activity(f'asyncio task {task.get_name()}', 'pending'))
         for handle in timers_of(loop):
             if not handle.cancelled() and not is_own_callback(callback_of(handle)):
-                found.append('an asyncio timer is pending')
+                found.append(Activity('an asyncio timer', 'pending'))
     return found
 
 

@@ -15,6 +15,9 @@ from pathlib import Path
 
 from ..cell_names import ALL_NAMES, names_reached
 from ..load_guard import LoadGuard
+from ..loss import sentences
+from ..origins import Origins
+from ..placeholder_uses import show_caught_uses
 from ..problems import MAY_LOSE_SETTINGS, losing, noting
 from ..process.recorded import REGISTRY
 from ..process_tree import mark_descendants
@@ -40,6 +43,7 @@ from ..notes import say, tell_agent
 from .container_limits import ContainerLimits
 from .guest_exit import end_only_cell_at_exit, without_exit_error
 from .interrupts import defer_interrupts, run_interruptibly
+from .leftovers import names_used_by, note_leftover_uses
 from .lifetime import end_with_agent, volunteer_for_oom_killer
 from .losses import Losses, mark_told, take_given
 from .magics import add_magics, code_without_hints
@@ -51,19 +55,20 @@ from .progress import load_progress
 from .publishing import close_outputs_last, keep_all_output, leave_out_huge_output
 from .records import TRACKER, add_record, apply_update, collect_record, cuda_facts, forget_captured
 from ..process.libraries import Changes
+from ..process.library_state import watch_preloaded
 from ..process.set_up import Unrepeated, look_before, note_set_up
-from ..process.untested import expect_imports, take_caveat_notes
-from ..process.world import has_uncompared, take_change_notes
+from ..process.untested import expect_imports, note_calls, opaque_losses
+from ..process.world import has_uncompared, take_world_losses
 from ..room import Disk
 from ..sandbox import confine
 from .shortcuts import can_skip_announcement, take_shortcuts
-from .stop import ERROR_NAME, is_users_cell, stopping_error
+from .stop import is_users_cell, stopping_error
 from .lease import (
     add_gpu_requests, begin_on_cards, end_lease, end_on_cards, in_callback, lent_for, prepare_cards,
 )
 from .told import Told
 from .user_module import add_user_module
-from .unloaded import after_update, retry_before_cell, take_unloaded_notes
+from .unloaded import after_update, retry_before_cell, take_unloaded_losses
 from .verification import handle_compare, handle_describe, unloadable_variables
 
 CHANGING_DEBUG_COMMANDS = ('evaluate', 'setVariable', 'setExpression', 'copyToGlobals')
@@ -258,7 +263,7 @@ def prepare_cell(cell):
     count = cell.get('count')
     if isinstance(count, int):
         begin_input(count)
-        HELPER.shell.execution_count = count
+        HELPER.shell.execution_count = Origins.count = count
     ExecutorOnly.install()
     prepare_cards(cell)
     has_loaded, HELPER.has_loaded = HELPER.has_loaded, False
@@ -284,10 +289,12 @@ def take_over(code: str, cell: dict) -> dict | None:
     """
     retry_before_cell()
     error = stopping_error(code, cell) if HELPER.is_users_cell else None
-    Told.waiting += Unrepeated.take_notes() if HELPER.is_watched or HELPER.is_users_cell else []
+    if HELPER.is_watched or HELPER.is_users_cell:
+        Told.waiting += sentences(Unrepeated.take_losses())
     note_new_process()
     if error is None:
         return None
+    cell['isStopped'] = True
     tell_agent('error', error)
     return {'status': 'error', **error, 'execution_count': HELPER.shell.execution_count,
             'user_expressions': {}, 'payload': []}
@@ -299,8 +306,26 @@ def note_new_process() -> None:
         return
     with noting('the saved state could not be compared with this process'):
         if REGISTRY.newly_loaded or has_uncompared():
-            Told.waiting += take_change_notes() + take_caveat_notes()
+            Told.waiting += sentences(take_world_losses() + opaque_losses())
         REGISTRY.newly_loaded.clear()
+
+
+def follow_cell(code: str, reply: dict) -> None:
+    """Reads a cell that has run, for what a capture cannot see."""
+    note_set_up(code, reply['status'] == 'error')
+    names = names_used_by(code)
+    note_calls(code, names)
+    note_leftover_uses(names)
+
+
+def marks_stop(original: Callable[..., dict]) -> Callable[..., dict]:
+    """Tells our error from a user's of the same name; see live/protocol/jupyter/own-errors.ts."""
+
+    def finish_metadata(*args: object) -> dict:
+        is_stopped = HELPER.cell is not None and HELPER.cell.get('isStopped') and on_main_thread()
+        return {**original(*args), **({'nbos_error': 'state-changed'} if is_stopped else {})}
+
+    return finish_metadata
 
 
 def wrap_do_execute(original):
@@ -318,6 +343,7 @@ def wrap_do_execute(original):
                 begin_on_cards(code)
             with losing(MAY_LOSE_SETTINGS):
                 expect_imports(code)
+                watch_preloaded()
                 look_before(code)
             note_source(code)
             REGISTRY.release_classes()
@@ -335,8 +361,7 @@ def wrap_do_execute(original):
         if is_recorded:
             Changes.is_due |= any(mark in code for mark in '(.@')
             with losing(MAY_LOSE_SETTINGS):
-                has_run = reply.get('ename') != ERROR_NAME
-                note_set_up(code if has_run else '', reply['status'] == 'error')
+                follow_cell('' if cell.get('isStopped') else code, reply)
             with noting('the GPU could not be checked after this cell'):
                 end_on_cards(reply)
             note_new_process()
@@ -346,7 +371,10 @@ def wrap_do_execute(original):
                 if HELPER.kernel.nbos_limits is not None:
                     CARDS.notes += HELPER.kernel.nbos_limits.notes(reply.get('evalue'))
             with noting('a note could not be shown'):
-                Told.waiting += mark_told(take_unloaded_notes()) if HELPER.is_watched else []
+                if HELPER.is_users_cell:
+                    show_caught_uses(str(reply.get('evalue', '')))
+                if HELPER.is_watched:
+                    Told.waiting += sentences(mark_told(take_unloaded_losses()))
                 if not cell.get('isUnseen'):
                     waiting, Told.waiting = Told.waiting, []
                     say('gpu', *CARDS.take_notes())
@@ -448,6 +476,7 @@ def install():
     if 'debug_request' in control:
         control['debug_request'] = marks_debugging(control['debug_request'])
     kernel.session.msg_header = marks_prompts(kernel.session.msg_header)
+    kernel.finish_metadata = marks_stop(kernel.finish_metadata)
     kernel.do_execute = wrap_do_execute(kernel.do_execute)
     # Makes the debugger skip the helper's frames, where it skips ipykernel's own.
     with contextlib.suppress(AttributeError):

@@ -12,30 +12,36 @@ from typing import NamedTuple
 
 from .. import sandbox
 from ..kernel import HELPER
+from ..loss import LEFTOVER, Loss, listed
 from ..namespace.units import is_output
 from ..naming import class_name, type_name
 from ..pickling.caches import UNSAVED_RESULTS
 from ..pickling.pickler import UNPICKLABLE
 from ..pickling.refused import refusal_of
 from ..pickling.tensors import LIVE_GRAPH
-from ..problems import Problems
+from ..problems import Problems, losing
 from ..process.executor_only import process_only_reasons
 from ..process.import_folders import IMPORT_FOLDERS
-from ..process.library_state import library_state_reasons
+from ..process.library_state import library_state
 from ..process.own_modules import OWN_VALUES, OwnValues, variable_name
 from ..process.portable import CODE
 from ..process.recorded import REGISTRY
 from ..process.set_up import Unrepeated
-from ..process.untested import OPAQUE, Caveats, opaque_variables
-from ..process.world import Drift, listed
+from ..process.untested import OPAQUE, opaque_variables
+from ..process.world import Drift
 from ..room import NO_DISK, NO_MEMORY
 from ..wire import Placeholder
+from .activity import Activity
+from .leftovers import take_leftovers
 from .probes import FailedProbes
 
 NAMES_INNER_CLASS = re.compile(r"TypeError: cannot pickle '[^']*' object")
 MADE_ANEW = 'it cannot be saved, so the import of its module would make it anew'
 NO_SANDBOX = 'you would have to import it again, because this system lacks Landlock'
 CACHES = f'it has {UNSAVED_RESULTS}'
+# The class after a description such as "lock" tells the user nothing more.
+INNER_CLASS = re.compile(r'(?<!^object) of type [\w.]+')
+UNSAVABLE = ': it cannot be saved'
 NOT_REPEATED = 'a new process would not repeat %s'
 # Of each kind.
 MAX_CAVEATS = 20
@@ -50,6 +56,8 @@ class Pin(NamedTuple):
     reason: str
     # The variable's class, if the reason is about a part of it. For OWN_VALUES, the variable.
     outer: str = ''
+    # What a new process would lack. None if that process finds out by itself, or lacks nothing.
+    loss: Loss | None = None
 
     def text(self) -> str:
         return f'{self.outer}: {self.reason}' if self.outer else self.reason
@@ -58,7 +66,7 @@ class Pin(NamedTuple):
         return f'{self.name}: {self.text()}' if self.name else self.reason
 
 
-def find_pins(unreplicated: list[dict], running: list[str]) -> list[Pin]:
+def find_pins(unreplicated: list[dict], running: list[Activity]) -> list[Pin]:
     """Also marks the entries that lose nothing as `isGone`, which the status goes by.
 
     A variable of `nbos.exclude` keeps the kernel awake without a pin: its user has agreed to lose
@@ -76,12 +84,29 @@ def find_pins(unreplicated: list[dict], running: list[str]) -> list[Pin]:
         if is_absent or is_output(name) or type(user_ns.get(name)) is Placeholder:
             entry['isGone'] = True
         if not entry.get('isGone') and name not in HELPER.excluded:
-            values.append(pin_of(name, entry['reason'], user_ns.get(name)))
+            values.append(with_loss(pin_of(name, entry['reason'], user_ns.get(name))))
             entry['reason'] = values[-1].text()
-    Caveats.with_graphs = [pin.name for pin in values if pin.kind == 'graph']
+    take_leftovers([pin.name for pin in values if pin.loss.kind == LEFTOVER])
     has_values = any(pin.kind == 'value' for pin in values)
-    return [*(Pin('activity', '', reason) for reason in running), *values,
-            *(Pin('widget', '', reason) for reason in ([] if has_values else open_controls()))]
+    return [*(Pin('activity', '', f'{subject} is {state}',
+                  loss=None if pid in REGISTRY.pool_workers else Loss('work', subject))
+              for subject, state, pid in running),
+            *values,
+            *(Pin('widget', '', reason, loss=Loss('widget'))
+              for reason in ([] if has_values else open_controls()))]
+
+
+def with_loss(pin: Pin) -> Pin:
+    """Decides from the worst part of the value. Nothing puts a placeholder into a module."""
+    causes, is_place = REGISTRY.causes.get(pin.name) or {'unsaved'}, pin.name in REGISTRY.places
+    if causes == {'graph'} or causes <= {'graph', 'loader'} and not is_place:
+        cause = min(causes)
+        return pin._replace(kind=cause, loss=Loss(cause, pin.name))
+    what = INNER_CLASS.sub('', pin.reason.removesuffix(UNSAVABLE))
+    if 'unsaved' in causes or is_place:
+        subject = pin.outer if pin.name == OWN_VALUES and pin.outer else pin.name
+        return pin._replace(loss=Loss('unsaved', subject, what))
+    return pin._replace(loss=Loss('placeholder', pin.name, what.partition(': ')[0]))
 
 
 def caveat_pins() -> list[Pin]:
@@ -92,32 +117,38 @@ def caveat_pins() -> list[Pin]:
         opaque += [Pin('opaque', name, NO_SANDBOX)
                    for name in IMPORT_FOLDERS.ran_in if name in sys.modules]
     calls = Unrepeated.made_here()
-    others = [*process_only_reasons(), *library_state_reasons(),
-              *sorted(Problems.at_risk & Problems.others.keys())]
+    libraries, probes = [], FailedProbes.reason
+    with losing('the state of untested libraries could not be looked for'):
+        libraries = library_state()
+    others = [*((each, Loss('process', each)) for each in process_only_reasons()), *libraries,
+              *((each, Loss('process', each))
+                for each in sorted(Problems.at_risk & Problems.others.keys()))]
     return [
-        *([Pin('interpreter', '', FailedProbes.reason)] if FailedProbes.reason else []),
+        *([Pin('interpreter', '', probes, loss=Loss('interpreter', '', probes))] if probes else []),
         *opaque[:MAX_CAVEATS],
         *(Pin('changed', '', reason) for reason in Drift.reasons),
         *(Pin('cache', name, CACHES) for name in OwnValues.caching[:MAX_CAVEATS]),
         *([Pin('setting', '', NOT_REPEATED % listed(calls, ', '))] if calls else []),
         *remark_pins()[:MAX_CAVEATS],
-        *(Pin('state', '', reason) for reason in others[:MAX_CAVEATS]),
+        *(Pin('state', '', reason, loss=loss) for reason, loss in others[:MAX_CAVEATS]),
     ]
 
 
 def remark_pins() -> list[Pin]:
     """A class has no name of its own here, and a value that a cell only displayed has no pin."""
-    return [Pin('cache' if remark == UNSAVED_RESULTS else 'state',
-                key if kind == 'n' else 'a class', f'it has {remark}')
-            for (kind, key), remarks in sorted(REGISTRY.remarks.items())
-            if (kind, key) in REGISTRY.unit_of and not is_output(key) for remark in remarks]
+    found = [(key if kind == 'n' else 'a class', remark)
+             for (kind, key), remarks in sorted(REGISTRY.remarks.items())
+             if (kind, key) in REGISTRY.unit_of and not is_output(key) for remark in remarks]
+    return [Pin('cache', name, CACHES) if remark == UNSAVED_RESULTS
+            else Pin('state', name, f'it has {remark}', loss=Loss('differs', name, remark))
+            for name, remark in found]
 
 
 def pin_of(name: str, reason: str, value: object) -> Pin:
     """Names the variable's class, because its user may never have seen the unsaved part."""
     cls = type(value)
     if reason == LIVE_GRAPH:
-        return Pin('graph', name, reason)
+        return Pin('value', name, reason)
     if reason == NO_DISK:
         return Pin('disk', name, reason)
     if reason.endswith(NO_MEMORY):

@@ -12,6 +12,7 @@ from collections.abc import Iterator
 
 from ..budget import Limit, PutOff
 from ..cell_names import ALL_NAMES
+from ..loss import sentences
 from ..need.reach import LastOutputs, names_in, units_reached
 from ..problems import Problems, noting
 from ..process.recorded import REGISTRY
@@ -31,14 +32,15 @@ from ..kernel import (
     no_warnings,
 )
 from ..process.libraries import Changes
-from ..process.library_state import look_for_library_state
+from ..process.library_state import watch_preloaded
 from ..process.import_folders import IMPORT_FOLDERS
 from ..process.import_guard import IMPORT_GUARD
 from ..process.module_edits import follow_edits
 from ..process.own_modules import update_modules
 from ..packages import LOADED_PACKAGES
 from .backlog import BACKLOG
-from .losses import Losses, after_loading, keep_untold, without_pins
+from .leftovers import leftover_fields
+from .losses import Losses, after_loading, keep_untold, unit_if_changed
 from .pins import Pin, caveat_pins, find_pins
 from .progress import refusing_imports
 from ..process.set_up import capture_set_up, forget_set_up, repeat_set_up
@@ -54,7 +56,9 @@ from ..gpu.parking import Parking, why_not_park
 from ..gpu.unleased import Unleased
 from .told import NAMES_SHOWN, Told, note_jobs
 from ..buffers.tracker import BufferTracker
-from ..verify.failures import failed_units, import_pin_reasons, remaining_failures, take_notes
+from ..verify.failures import (
+    failed_units, import_pin_reasons, remaining_failures, take_damaged, take_notes,
+)
 
 TRACKER = BufferTracker()
 
@@ -138,7 +142,8 @@ def capture_delta(reached, copies, goes_on=False, limit=None):
 
 
 def note_problems() -> None:
-    Told.waiting += take_notes(REGISTRY)[:NAMES_SHOWN] + Problems.take_notes()
+    losses = take_damaged(REGISTRY)[:NAMES_SHOWN] + Problems.take_losses()
+    Told.waiting += take_notes()[:NAMES_SHOWN] + sentences(losses)
 
 
 def pin_fields(pins: list[Pin]) -> dict[str, list[str]]:
@@ -243,7 +248,7 @@ def delta_after_cell(reached):
     HELPER.state_bytes = HELPER.state_bytes or REGISTRY.index.nbytes
     pinned = pin_fields([] if CARDS.error else BACKLOG.lag() + HELPER.pins)
     gone = {'isGone': True} if CARDS.error else {}
-    units = without_pins() if CARDS.error else []
+    units = unit_if_changed(with_pins=not CARDS.error)
     return {'units': units, 'dropped': [], **pinned, 'stateBytes': HELPER.state_bytes,
             'unreplicated': [{**each, **gone} for each in HELPER.unreplicated]}
 
@@ -271,7 +276,7 @@ def make_record(take_delta):
         forget_captured()
     if CARDS.state() != 'off' or Unleased.callbacks_need_gpu:
         record['gpu'] = cuda_facts()
-    record.update(recheck_fields())
+    record.update(recheck_fields(), **leftover_fields())
     if untested_libraries():
         record['hasUntested'] = True
     record['captureMs'] = (time.perf_counter() - started) * 1000
@@ -329,8 +334,6 @@ def collect_record(is_flush: bool = False, limit: Limit | None = None) -> dict |
     has_drifted = False
     with noting('changes to modules and packages could not be looked for'):
         has_drifted = Drift.look()
-    with noting('the state of untested libraries could not be looked for'):
-        has_drifted |= look_for_library_state()
     HELPER.verified &= not (has_drifted or SHORTAGE.has_eased())
     is_known = HELPER.verified and not HELPER.foreign and HELPER.unsent is None
     is_behind = bool(BACKLOG.cells or (is_flush and BACKLOG.unchecked))
@@ -368,7 +371,8 @@ def collect_record(is_flush: bool = False, limit: Limit | None = None) -> dict |
             return None
         name = 'collect-%x' % time.time_ns()
         took = (time.perf_counter() - started) * 1000
-        record = {'v': RECORD_FORMAT, 'delta': delta, 'captureMs': took, **request}
+        record = {'v': RECORD_FORMAT, 'delta': delta, 'captureMs': took, **request,
+                  **leftover_fields()}
         if has_lagged or has_drifted:
             record.update(recheck_fields())
         text = json.dumps(record)
@@ -431,6 +435,7 @@ def apply_update(update):
         follow_edits()
         HELPER.has_loaded = True
         after_loading(update)
+        watch_preloaded()
         failed += apply_history(units, update['count'], update['reset'])
     put_streams()
     LOADED_PACKAGES.look()

@@ -1,25 +1,37 @@
-"""Stops the user's first cell in a process that differs from the kernel's previous one.
+"""Stops the first cell after a silent loss, and gives a note on other losses.
 
-A note would come too late, because that cell may save an older model over a good checkpoint.
+For a silent loss a note would come too late: that cell may save an older model over a good one.
 """
 
 from __future__ import annotations
 
 from ..kernel import HELPER
+from ..loss import SILENT, Loss, sentences
+from ..namespace.registry import unreplicated_names
+from ..notes import say
 from ..problems import noting
 from ..process.links import take_stale_uses
 from ..process.recorded import REGISTRY
 from ..process.set_up import Unrepeated
-from ..process.world import take_change_notes
-from .losses import LOST, Cause, Losses, add, keep_untold
-from .told import Told
-from .unloaded import take_unloaded_notes
+from ..process.world import take_world_losses
+from ..verify.failures import take_damaged
+from .losses import AUDIENCES, MAX_TOLD, Finding, Losses, Report, add, keep_untold
+from .unloaded import take_unloaded_losses
 
-# Keep in sync with live/protocol/log/stop-on-error.ts.
 ERROR_NAME = 'StateChanged'
-HEAD = 'This cell did not run, because the kernel is not as you left it:'
-RESET_COUNTS = 'the total_changes of a restored SQLite connection has started at 0 again.'
-TAIL = 'Check whether that matters. To go on as it is, run the cell again.'
+# The keys are the `ProcessEnding`s of live/protocol/log/entries.ts.
+EVENTS = {
+    'crash': 'your kernel crashed',
+    'restart': 'the server restarted',
+    'host-lost': "your notebook's server was lost",
+    'hibernation': 'your notebook hibernated',
+    'move': 'your notebook moved to another server',
+}
+OTHER_EVENT = 'your kernel got a new process'
+HEAD = '%s, and not everything came back. This cell has not run.'
+HEARD = 'Another client was told with cell [%d], and may have dealt with it since.'
+REST = 'Everything else is back. '
+TAIL = 'To go on as it is, run this cell again.'
 
 
 def is_users_cell(request: dict, cell: dict) -> bool:
@@ -29,57 +41,88 @@ def is_users_cell(request: dict, cell: dict) -> bool:
     return bool(is_shown and has_code and not request.get('silent') and not cell.get('isUnseen'))
 
 
-def take_differences(given: dict) -> list[str]:
-    """The sentences for an error, or none if the cell may run. Notes then report what differs."""
+def find_losses(is_after_undo: bool) -> None:
     keep_untold()
-    if Losses.accepted != 'all':
-        with noting('the saved state could not be compared with this process'):
-            add(Unrepeated.take_notes(), Cause(was_pinned=True))
-            # An undo says that modules keep their edits. It leaves variables unloaded only if the
-            # user insists.
-            is_after_undo = bool(given.get('isAfterUndo'))
-            add(take_change_notes(), Cause(is_after_undo or 'changed' in Losses.kinds))
-            is_foreseen = is_after_undo or bool(Losses.kinds & {'import', 'unverified'})
-            add(take_unloaded_notes(), Cause(is_foreseen, is_lasting=True))
-        REGISTRY.newly_loaded.clear()
-    sentences = list(Losses.untold)
-    stops = any(is_news(text, Cause(*cause), given) for text, cause in Losses.untold.items())
-    Losses.told, Losses.untold, Losses.kinds = sentences, {}, set()
-    Losses.is_due = False
-    if stops:
-        return sentences
-    # The gateway shows its own sentences, and has named the lost values.
-    Told.waiting += [text for text in sentences
-                     if text not in given.get('others', ()) and not text.startswith(LOST)]
-    return []
+    if Losses.is_undone:
+        return
+    with noting('the saved state could not be compared with this process'):
+        add(take_damaged(REGISTRY) + Unrepeated.take_losses(), Finding(was_pinned=True))
+        # An undo says that modules keep their edits. It leaves variables unloaded only if the
+        # user insists.
+        add(take_world_losses(), Finding(is_after_undo or 'changed' in Losses.pin_kinds))
+        is_foreseen = is_after_undo or bool(Losses.pin_kinds & {'import', 'unverified'})
+        add(take_unloaded_losses(), Finding(is_foreseen, is_lasting=True))
+    REGISTRY.newly_loaded.clear()
 
 
-def is_news(text: str, cause: Cause, given: dict) -> bool:
-    if Losses.accepted == 'all' or Losses.accepted == 'pins' and cause.was_pinned:
-        return False
-    # A policy that ends the process after every cell would otherwise stop every other cell.
-    recurs = cause.is_lasting or cause.was_pinned and given.get('isPerCell')
-    return not (recurs and text in Losses.told)
+def add_to_reports(listener: str, cell: dict) -> None:
+    """Sorts the fresh losses for each audience. `listener` is the audience of this cell."""
+    given = cell.get('losses') or {}
+    find_losses(bool(given.get('isAfterUndo')))
+    is_named = Losses.accepted == 'pins' and Losses.accepted_by
+    for who in AUDIENCES:
+        losses = {}
+        for loss, finding in Losses.fresh.items():
+            # A policy that ends the process after every cell would otherwise stop every other one.
+            recurs = finding.is_lasting or finding.was_pinned and given.get('isPerCell')
+            is_accepted = Losses.accepted == 'all' or Losses.accepted and finding.was_pinned
+            is_accepted = is_accepted and Losses.accepted_by in ('', who)
+            if not (is_accepted or recurs and loss in Losses.told):
+                losses[loss] = loss.kind == SILENT
+            # The error of a cell that ended with its process has named that process's pins.
+            elif who == listener and not (is_accepted and is_named):
+                losses[loss] = False
+        if losses:
+            earlier = Losses.reports.get(who, Report(Losses.event, 0, {})).losses
+            losses = {**earlier, **losses, **{loss: True for loss in earlier if earlier[loss]}}
+            count = 0 if who == listener else cell.get('count', 0)
+            Losses.reports[who] = Report(Losses.event, count, dict([*losses.items()][-MAX_TOLD:]))
+    Losses.told, Losses.fresh, Losses.pin_kinds = list(Losses.fresh), {}, set()
+    Losses.is_due = Losses.is_undone = False
 
 
-def take_reset_counts(code: str) -> list[str]:
+def without_remade(losses: dict[Loss, bool]) -> dict[Loss, bool]:
+    """Leaves out the variables that have no placeholder any more."""
+    lacking = {each['name'] for each in unreplicated_names(REGISTRY) if each.get('isGone')}
+    return {loss: stops for loss, stops in losses.items()
+            if loss.cause != 'placeholder' or loss.subject in lacking}
+
+
+def take_reset_counts(code: str) -> list[Loss]:
     """An SQLite connection keeps the process for its count only once the user's code reads that."""
     if not Losses.has_unread_counts or '.total_changes' not in code:
         return []
     Losses.has_unread_counts = False
-    return [RESET_COUNTS]
+    return [Loss('changes count')]
+
+
+def event_text(event: tuple[str, str]) -> str:
+    return EVENTS.get(event[0], OTHER_EVENT) + (f' ({event[1]})' if event[1] else '')
+
+
+def capitalized(text: str) -> str:
+    return text[0].upper() + text[1:]
 
 
 def stopping_error(code: str, cell: dict) -> dict | None:
     """The content of the error with which a cell of the user's must end instead of running."""
-    given = cell.get('losses') or {}
-    sentences = take_differences(given) if Losses.is_due else []
-    if sentences and Losses.exit:
-        sentences = [*sentences, f'the cause: {Losses.exit}.']
-    Losses.accepted = Losses.exit = ''
-    sentences = sentences or take_stale_uses(code) or take_reset_counts(code)
-    if not sentences:
-        return None
-    lines = [HEAD, *(f'- {text}' for text in sentences), TAIL]
+    listener = 'exec' if cell.get('guest') else 'others'
+    if Losses.is_due:
+        add_to_reports(listener, cell)
+    Losses.accepted, Losses.accepted_by, Losses.event = '', '', ('', '')
+    event, count, losses = Losses.reports.pop(listener, Report(('', ''), 0, {}))
+    losses = losses and without_remade(losses)
+    if not any(losses.values()):
+        if losses:
+            first, *others = sentences(losses)
+            say('variables', f'{event_text(event)}. {capitalized(first)}', *others)
+        count, losses = 0, dict.fromkeys(take_stale_uses(code) or take_reset_counts(code), True)
+        if not losses:
+            return None
+    head = HEAD % event_text(event)
+    rest = '' if any(loss.cause == 'everything' for loss in losses) else REST
+    ordered = sorted(losses, key=lambda loss: loss.kind != SILENT)
+    lines = [capitalized(head), *(f'- {capitalized(text)}' for text in sentences(ordered)),
+             *([HEARD % count] if count else []), rest + TAIL]
     return {'ename': ERROR_NAME, 'evalue': '\n'.join(lines),
-            'traceback': [f'{ERROR_NAME}: {HEAD}', *lines[1:]]}
+            'traceback': [f'{ERROR_NAME}: {lines[0]}', *lines[1:]]}

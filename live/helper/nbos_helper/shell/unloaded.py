@@ -14,6 +14,7 @@ from ..gpu.cards import CARDS
 from ..kernel import HELPER, no_output
 from ..libraries.loguru import Sinks
 from ..library_tables import LIBRARIES
+from ..loss import Loss
 from ..namespace.apply import LoadActs, apply_state
 from ..namespace.capture import shrink_unloaded
 from ..namespace.units import is_output
@@ -30,18 +31,11 @@ from ..process.recorded import REGISTRY
 from ..process.repeated_imports import NOT_IMPORTED, not_imported
 from ..process.streams import put_streams
 from ..process.torch_contexts import contexts_aside
-from ..process.world import Sources, listed
+from ..process.world import Sources
 from ..wire.files import rewind_emptied
 from .progress import refusing_imports
 from .records import TRACKER, attach_loaded, remaining_unit
 
-FAILED = '%s could not be loaded in this process (%s). %s'
-WAITS = ('%s will be loaded when you run `import %s`. That is left to you, because %s. '
-         'Your import runs the module again and may overwrite its files, so copy them first.')
-RETURNS = 'The saved values are kept: remove the cause, and the next cell has them.'
-AFTER_SLEEP = 'The saved values are kept: remove the cause, run `nbos sleep`, and then a cell.'
-STAND_INS = ('Until then, a new import provides %s. Changes inside these temporary values are '
-             'not kept.')
 VARIABLES_OF = 'the variables of the module %s'
 NOT_RETRIED = 'the values that are not loaded could not be tried again'
 
@@ -217,26 +211,26 @@ def reload_repaired() -> None:
 
 
 def names_of(unloaded: Any) -> list[str]:
-    """The names of a unit's unloaded values, formatted for a note to the user."""
-    names = [f'`{name}`' for name in unloaded.placeholders if not is_output(name)]
+    """The names of a unit's unloaded values, as the user knows them."""
+    names = [name for name in unloaded.placeholders if not is_output(name)]
     for place, keys in unloaded.entries.items():
         if place == OWN_VALUES and keys:
-            names += [f'`{variable_name(key)}`' if key[0] in sys.modules else VARIABLES_OF % key[0]
+            names += [variable_name(key) if key[0] in sys.modules else VARIABLES_OF % key[0]
                       for key, in keys.values() if key[2][:2] != '__']
         else:
-            names += [f'`{each}`' for each in unloaded.labels(place)] or [place]
+            names += list(unloaded.labels(place)) or [place]
     return names
 
 
 def stand_in_names() -> set[str]:
     """The unloaded variables of modules that hold their import's value instead of a placeholder."""
-    return {f'`{variable_name(key)}`' for record in REGISTRY.unloaded()
+    return {variable_name(key) for record in REGISTRY.unloaded()
             for at, (key,) in (record.unloaded.entries.get(OWN_VALUES) or {}).items()
             if (OWN_VALUES, at) in record.unloaded.stand_ins}
 
 
-def take_unloaded_notes() -> list[str]:
-    """One note for each cause, once in each process."""
+def take_unloaded_losses() -> list[Loss]:
+    """Those of each cause are returned once in each process."""
     # cause → its errors, and the names that are missing for it
     missing: dict[str, tuple[list, set[str]]] = {}
 
@@ -252,15 +246,17 @@ def take_unloaded_notes() -> list[str]:
     for module in modules_with_waiting_values() & not_imported().keys():
         add(error_text(not_imported()[module]), not_imported()[module], [VARIABLES_OF % module])
     fresh, Retry.told = missing.keys() - Retry.told, set(missing)
-    return [note_for(cause, *missing[cause]) for cause in sorted(fresh)]
+    return [loss for cause in sorted(fresh) for loss in losses_for(cause, *missing[cause])]
 
 
-def note_for(cause: str, errors: list, names: set[str]) -> str:
-    shown, cause = listed(sorted(names), ', '), cause.partition('\n')[0]
+def losses_for(cause: str, errors: list, names: set[str]) -> list[Loss]:
+    cause = cause.partition('\n')[0]
+    ordered = sorted(names, key=lambda name: (' ' in name, name))
     modules = {each.module for each in errors
                if isinstance(each, ImportRefused) and each.kind != 'broken'}
     if modules:
-        return WAITS % (shown, ', '.join(sorted(modules)), cause)
-    note = FAILED % (shown, cause, AFTER_SLEEP if errors[0] is None else RETURNS)
-    temporary = sorted(names & stand_in_names())
-    return note + ' ' + STAND_INS % listed(temporary, ', ') if temporary else note
+        detail = f'`import {", ".join(sorted(modules))}`. That is left to you, because {cause}'
+        return [Loss('awaits import', name, detail) for name in ordered]
+    return [*(Loss('given up' if errors[0] is None else 'unloaded', name, cause)
+              for name in ordered),
+            *(Loss('stand-in', name) for name in sorted(names & stand_in_names()))]

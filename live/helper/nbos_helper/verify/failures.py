@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 from typing import Any, NamedTuple
 
+from ..loss import Loss
 from ..namespace.unloaded import NOT_LOADED
 from ..problems import Problems
 from ..process.world import Drift
@@ -18,9 +19,6 @@ PINNED = (
 PINNED_BY_STATE = (
     '`%s` is not saved correctly (%s). The kernel stays on this host and does not hibernate until '
     'you take that change back, or give it up with `nbos sleep --force`.'
-)
-DAMAGED = (
-    '`%s` was not saved correctly (%s), and the process that had the original has ended. %s'
 )
 # Rechecking this unit starts a verification, which tries the user's modules again.
 MODULES_UNIT = 'ambient:own-modules'
@@ -91,22 +89,22 @@ def failed_units(registry: Any) -> set[str]:
     return units | ({MODULES_UNIT} if Failures.imports else set())
 
 
-def remedy_for(name: str) -> str:
-    return 'Create the variable again.' if name.isidentifier() else 'Set that value again.'
-
-
-def take_notes(registry: Any) -> list[str]:
-    """One note for each failure that the user has not been told of."""
+def take_damaged(registry: Any) -> list[Loss]:
+    """The values whose copies differed from the originals in the process that has ended."""
     inherited, Failures.inherited = Failures.inherited, {}
     # Skip unloaded values: they are not damaged, and shell/unloaded.py reports them.
     unloaded = {name.removesuffix(NOT_LOADED) for record in registry.unloaded()
                 for name in record.unloaded.names()}
+    return [Loss('damaged', name, reason) for name, reason in inherited.items()
+            if name not in Problems.unrestored and name not in unloaded
+            and (name in registry.bound or not name.isidentifier())]
+
+
+def take_notes() -> list[str]:
+    """One note for each failure of this process that the user has not been told of."""
     # While a module is being edited, failures are to be expected. They pin without a note.
     own = {} if Drift.reasons else Failures.own()
     fresh = {name: reason for name, reason in own.items() if name not in Failures.told}
     Failures.told = set(own)
-    return [*(DAMAGED % (name, reason, remedy_for(name)) for name, reason in inherited.items()
-              if name not in Problems.unrestored and name not in unloaded
-              and (name in registry.bound or not name.isidentifier())),
-            *((PINNED if name.isidentifier() else PINNED_BY_STATE) % (name, reason)
-              for name, reason in fresh.items())]
+    return [(PINNED if name.isidentifier() else PINNED_BY_STATE) % (name, reason)
+            for name, reason in fresh.items()]

@@ -46,9 +46,11 @@ from .objects import (  # noqa: F401 Pickles look for them here.
 from .operators import (  # noqa: F401 Pickles look for them here.
     make_operator, operator_named, set_operator,
 )
-from .placeholders import NotCarriedError, Placeholder, refuse_use
+from .placeholders import (  # noqa: F401 Pickles look for them here.
+    NotCarriedError, Placeholder, refuse_use,
+)
 from .training import (  # noqa: F401 Pickles look for them here.
-    GRAPH_LEFT_BEHIND, IdleWorkers, call, in_inference_mode, set_scheduled, set_tensor,
+    IdleWorkers, call, graph_left_behind, in_inference_mode, set_scheduled, set_tensor,
     without_graph,
 )
 
@@ -329,14 +331,14 @@ def make_torch_generator(device, state):
 
 def make_computed(make, arguments, name, fate, leaves):
     """A tensor with the values that `make` gives, and a `grad_fn` of that name that raises."""
-    error = NotCarriedError if fate[0] else RuntimeError
-    return without_graph(make(*arguments), name, fate, error, leaves)
+    return without_graph(make(*arguments), name, fate, leaves)
 
 
 def make_result(made, leaves, gradients):
     """A result of an earlier release. Its stored gradients are first derivatives only, and pass
     no hook, so they are not used."""
-    return make_computed(make_tensor, made, 'ComputedBackward', (True, GRAPH_LEFT_BEHIND), leaves)
+    fate = True, graph_left_behind([])
+    return make_computed(make_tensor, made, 'ComputedBackward', fate, leaves)
 
 
 def library_object(module, name):

@@ -3,7 +3,7 @@
 import functools
 
 from ..internals import fill_lru_cache
-from ..problems import note_uncached
+from ..problems import note_loss
 
 CACHED_FUNCTION = type(functools.cache(id))
 CACHE_INFO = type(functools.cache(id).cache_info())
@@ -19,6 +19,7 @@ def set_remembered(wrapper, state):
     The function's name follows if some results were not saved.
     """
     attributes, calls, hits, misses, *incomplete = state
-    note_uncached(incomplete)
+    for name in incomplete:
+        note_loss('cache', name)
     vars(wrapper).update(attributes)
     fill_lru_cache(wrapper, calls, hits, misses)

@@ -10,7 +10,7 @@ import weakref
 from typing import Any
 
 from ..file_identity import FileIdentity, identity_at, identity_of_mapped, is_same_file
-from ..problems import Problems
+from ..problems import note_loss
 from ..sandbox import Sandbox
 from ..support import ON_TAKEOVER
 from .placeholders import Placeholder
@@ -19,8 +19,8 @@ from .placeholders import Placeholder
 # have no identities.
 SAVED_FILES: dict[str, FileIdentity] = {}
 REPLACED = 'another file has taken its place'
-NOT_KEPT = 'what you write to it is not kept'
-GOES_ON = 'writing goes on at its end'
+NOT_KEPT = 'no longer exists, so what you write to it is not kept'
+GOES_ON = 'grew after the last save, so writing goes on at its end'
 # Restored file object → its saved position, if it was writing at the end of its file.
 AT_END: weakref.WeakKeyDictionary[Any, int] = weakref.WeakKeyDictionary()
 # The restored file objects that were opened with mode `w`.
@@ -56,7 +56,7 @@ def open_again(name: Any, mode: str, again: str, place: int, options: dict) -> A
         return Placeholder(f'open file {name!r}', REPLACED)
     is_nameless = is_gone and is_write_only(mode)
     if is_nameless and path not in SAVED_FILES:
-        Problems.others.setdefault(f'the open file {path} no longer exists', NOT_KEPT)
+        note_loss('file', path, NOT_KEPT)
     try:
         file = open(open_nameless() if is_nameless else open_existing(path, again), again,
                     **options)
@@ -83,7 +83,7 @@ def skip_later_writes() -> None:
     for file, place in list(AT_END.items()):
         if not file.closed and file.tell() == place < os.fstat(file.fileno()).st_size:
             file.seek(0, os.SEEK_END)
-            Problems.others[f'the file {os.fsdecode(file.name)} grew after the last save'] = GOES_ON
+            note_loss('file', os.fsdecode(file.name), GOES_ON)
     AT_END.clear()
 
 
@@ -107,7 +107,7 @@ def make_memmap(filename: str, mode: str, offset: int, shape: tuple, dtype: Any,
     if is_replaced(filename) or is_short:
         reason = REPLACED if is_replaced(filename) else 'the file has become shorter'
         if not is_replaced(filename):
-            Problems.others.setdefault(f'the file {filename} is no longer mapped', reason)
+            note_loss('file', filename, 'has become shorter, and is no longer mapped')
         return Placeholder(f'memory map of {filename}', reason)
     is_private = Sandbox.scratch and mode == 'r+'
     array = numpy.memmap(filename, dtype, 'c' if is_private else mode, offset, shape, order)

@@ -2,7 +2,12 @@
 
 import sys
 
+from ..kernel import HELPER
+from ..placeholder_uses import note_use
 from .cards import WAITS_FOR_GPU
+
+# The reason of a placeholder that keeps its advice through further moves.
+LEFT_OVER = 'only its cell can make it again'
 
 
 class NotCarriedError(RuntimeError):
@@ -26,7 +31,27 @@ class Placeholder:
         return f'<not carried over: {self._nbos_what}>'
 
     def __reduce_ex__(self, protocol):
-        return Placeholder, (self._nbos_what, self._nbos_reason)
+        advice = (self._nbos_advice,) if self._nbos_reason == LEFT_OVER else ()
+        return Placeholder, (self._nbos_what, self._nbos_reason, *advice)
+
+    # The next three would otherwise give a wrong answer without an error. While the helper loads a
+    # value such as `enumerate(generator)`, they must not fail.
+    def __eq__(self, other: object) -> bool:
+        __tracebackhide__ = True
+        return self is other if HELPER.lock.is_mine() else refuse_use(self)
+
+    def __str__(self) -> str:
+        __tracebackhide__ = True
+        return repr(self) if HELPER.lock.is_mine() else refuse_use(self)
+
+    def __iter__(self) -> 'Placeholder':
+        __tracebackhide__ = True
+        return self if HELPER.lock.is_mine() else refuse_use(self)
+
+    def __format__(self, spec: str) -> str:
+        return str(self)
+
+    __hash__ = object.__hash__
 
     def __getattr__(self, name):
         __tracebackhide__ = True
@@ -52,21 +77,26 @@ def described(placeholder: Placeholder) -> str:
     return what
 
 
+def not_carried(message: str) -> NotCarriedError:
+    note_use(message)
+    return NotCarriedError(message)
+
+
 def refuse_use(placeholder, *rest, **named):
     # IPython leaves such frames out of the traceback.
     __tracebackhide__ = True
     if placeholder._nbos_reason == WAITS_FOR_GPU:
-        raise NotCarriedError(
+        raise not_carried(
             f'{placeholder._nbos_what} is saved, but was not loaded onto a GPU for this cell. '
             'Use it in a cell that has enough GPUs, with room for it.')
-    raise NotCarriedError(
+    raise not_carried(
         f'{described(placeholder)} did not come along when the kernel moved to another process '
         f'({placeholder._nbos_reason}). {placeholder._nbos_advice}'
     )
 
 
 for _method in (
-    'call iter next len getitem setitem delitem contains enter exit bool int float index add sub '
-    'mul truediv lt le gt ge aenter aexit aiter anext await array'
+    'call next len getitem setitem delitem contains enter exit bool int float index add sub mul '
+    'truediv radd rsub rmul rtruediv lt le gt ge aenter aexit aiter anext await array'
 ).split():
     setattr(Placeholder, f'__{_method}__', refuse_use)

@@ -4,14 +4,23 @@ import importlib
 from collections.abc import Callable
 from typing import Any
 
-GRAPH_LEFT_BEHIND = (
-    'the autograd graph behind this tensor stayed behind when the kernel moved to another process '
-    'or hibernated; its values came along. Run the cell that computed the tensor again.'
+from ..loss import rerun_advice
+from .placeholders import not_carried
+
+PARTIAL = (
+    ' If this backward() also went through newer tensors, it has added only a part of the '
+    'gradients: zero them before you go on.'
 )
 
 
-def without_graph(value: Any, name: str, fate: tuple, error: type, leaves: list) -> Any:
-    """The values of a computed tensor, whose `backward()` raises `error`.
+def graph_left_behind(counts: list[int]) -> str:
+    """The message of `backward()`, for a graph that the cells with these numbers have made."""
+    return ('the autograd graph behind this tensor stayed behind when the kernel moved to another '
+            f'process; its values came along. {rerun_advice("graph", counts)}')
+
+
+def without_graph(value: Any, name: str, fate: tuple, leaves: list) -> Any:
+    """The values of a computed tensor, whose `backward()` raises an error.
 
     `fate` is that of pickling/graphs.py, and `name` that of the tensor's `grad_fn`. The leaves
     stay connected, or `autograd.grad` would skip this tensor and return a part of the gradient.
@@ -26,7 +35,7 @@ def without_graph(value: Any, name: str, fate: tuple, error: type, leaves: list)
         @staticmethod
         def backward(ctx: Any, given: Any) -> None:
             __tracebackhide__ = True
-            raise error(fate[1])
+            raise not_carried(fate[1] + PARTIAL) if fate[0] else RuntimeError(fate[1])
 
     Computed._backward_cls.__name__ = name
     Computed._backward_cls._nbos_fate = fate
