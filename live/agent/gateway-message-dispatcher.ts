@@ -67,7 +67,8 @@ export class GatewayMessageDispatcher {
       this.#deps.replicas.stop(kernel, member, closed === true, { isUnknown, recovered }),
     'rest-replica': (request) => this.#deps.replicas.rest(request),
     'save-replica': ({ kernel, member }) => this.#deps.replicas.get(kernel, member).save(),
-    'flush-replica': ({ kernel, member }) => this.#deps.replicas.get(kernel, member).flush(),
+    'flush-replica': ({ kernel, member, releasesLeftovers }) =>
+      this.#deps.replicas.get(kernel, member).flush(releasesLeftovers === true),
     'fork-replica': (request) => this.#deps.replicas.fork(request),
     'lend-variables': ({ kernel, member, cell, state }) =>
       void this.#deps.replicas.get(kernel, member).borrow(cell, state),

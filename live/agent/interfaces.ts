@@ -189,7 +189,7 @@ export interface ReplicaHandle {
    * If this replica ran the latest cell, commits all of its process's variables to the log,
    * including those on GPUs, and checks that another process can load them.
    */
-  flush(): Promise<SavedStateReport>;
+  flush(releasesLeftovers?: boolean): Promise<SavedStateReport>;
   /** Saves the cells that are not saved yet, before the agent stops. Never rejects. */
   saveLast?(): Promise<void>;
   /** Whether the kernel's running cell is paused for other users' cells. */

@@ -25,6 +25,7 @@ import type {
 } from '../protocol/api/admin-types.ts';
 import { HOST_SHORTAGE_HINT } from '../protocol/api/host-shortage.ts';
 import { JOB_SESSION_ID } from '../protocol/api/job-types.ts';
+import { ownErrorIn } from '../protocol/jupyter/own-errors.ts';
 import { SHARED_KEY_PAIR_NAME } from '../protocol/keys/host-keys.ts';
 import { senderOf } from '../protocol/log/cell-sender.ts';
 import { defaultCellResources } from '../protocol/log/entries.ts';
@@ -534,7 +535,7 @@ export class GatewayAdmin {
       from === FROM_STORE
         ? await controlPlane.recover.fromStore(kernel)
         : await controlPlane.recover.from(kernel, this.#member(kernel, from));
-    if (asker === kernel.meta.userId) kernel.notices.accept('all');
+    if (asker === kernel.meta.userId) controlPlane.kernels.acceptLosses(kernel);
     return { ...recovered(kernel, member), ...this.#shortage(kernel) };
   }
 
@@ -689,8 +690,10 @@ function record(cell: GatewayCell, state: CellRecord['state']): CellRecord {
   const about = { ...source, ...(gpuReason && { gpuReason }) };
   const undo = undoResultOf(cell);
   const hasExited = decision?.type === 'end' && hasCalledExit(decision.reply.content);
+  const ownError = decision?.type === 'end' && ownErrorIn(decision.reply.metadata);
   const outcome = cellOutcome(cell);
   const ending = {
+    ...(ownError && { ownError }),
     ...(hasExited && { hasExited }),
     ...(outcome && { outcome }),
     ...(undo && { undo }),

@@ -115,13 +115,13 @@ export class StockServer {
   readonly token = randomUUID();
   private readonly child: ChildProcess;
 
-  private constructor(port: number, python: string, folder: string) {
+  private constructor(port: number, python: string, folder: string, env: object) {
     this.url = `http://127.0.0.1:${port}`;
     const words = ['-m', 'jupyter_server', `--ServerApp.port=${port}`, '--allow-root'];
     // Its limits drop output that comes fast; they are lifted, so that rates can be compared.
     const limits = ['--ZMQChannelsWebsocketConnection.iopub_msg_rate_limit=1e9'];
     this.child = spawn(python, [...words, ...limits, `--ServerApp.root_dir=${folder}`], {
-      env: { ...process.env, JUPYTER_TOKEN: this.token },
+      env: { ...process.env, ...env, JUPYTER_TOKEN: this.token },
       // Kernels start where the server did.
       cwd: folder,
       stdio: 'ignore',
@@ -132,8 +132,9 @@ export class StockServer {
   static async start(
     python = PYTHON,
     folder = mkdtempSync(join(tmpdir(), 'nbos-stock-')),
+    env = {},
   ): Promise<StockServer> {
-    const server = new StockServer(await findFreePort(), python, folder);
+    const server = new StockServer(await findFreePort(), python, folder, env);
     for (let left = 300; left > 0; left--) {
       const up = await server.get('/api').then(
         ({ ok }) => ok,

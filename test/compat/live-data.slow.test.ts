@@ -78,8 +78,8 @@ async function assertVariables(
   if (reply['ename'] === 'StateChanged') {
     // The site was recorded in another directory. Nothing else may differ.
     const causes = String(reply['evalue']).match(/^- [^,.]*/gm);
-    const lost = areHostsLost ? ['- all hosts that had this kernel are lost'] : [];
-    assert.equal(causes, [...lost, '- this process could not start in its directory'], text);
+    const lost = areHostsLost ? ['- The changes of the last cells may be missing'] : [];
+    assert.equal(causes, [...lost, '- This process could not start in its directory'], text);
     const again = await client.run(CHECK);
     text = text.slice(0, text.indexOf('StateChanged')) + again.text;
     reply = again.reply;

@@ -69,7 +69,7 @@ onTwoGpus(
       await step(3);
       await lags('cell 5');
       system.kill((await replica()).pid);
-      assert.match(await notebook.failure(probeCode), /^StateChanged: .*had saved cell 5/s);
+      assert.match(await notebook.failure(probeCode), /^StateChanged: .*cell 5 were not saved/s);
       assert.is(await notebook.printed(probeCode), '2 2.0');
 
       await notebook.printed('%keep two');

@@ -177,7 +177,7 @@ onPretend(
     );
     assert.is(await host.evict(), 0);
     const stopped = await notebook.failure('print(x.tolist())');
-    assert.match(stopped, /^StateChanged: .*begun.*could not be parked: no answer/s);
+    assert.match(stopped, /^StateChanged: .*could not be parked: no answer.*begun/s);
     assert.is(await notebook.printed('print(x.tolist())'), '[0.0, 1.0, 2.0, 3.0]');
   },
 );

@@ -1,5 +1,6 @@
 import { encodeUtf8 } from '../../protocol/jupyter/headers.ts';
 import { readField } from '../../protocol/jupyter/json-fields.ts';
+import { ownErrorIn, ownErrorMetadata } from '../../protocol/jupyter/own-errors.ts';
 import { withSenderPrefix } from '../../protocol/jupyter/user-notes.ts';
 import type { EndedCellSummary, KernelReport } from '../../protocol/wire/messages.ts';
 
@@ -81,7 +82,8 @@ function withShortReply(cell: EndedCellSummary): EndedCellSummary {
     payload: [{ source: 'page', data: { 'text/plain': note }, start: 0 }],
     user_expressions: {},
   });
-  return { ...cell, entry: { ...entry, reply: { content, metadata: '{}' } } };
+  const metadata = ownErrorMetadata(ownErrorIn(entry.reply.metadata));
+  return { ...cell, entry: { ...entry, reply: { content, metadata } } };
 }
 
 function withLastCells(report: KernelReport): KernelReport {

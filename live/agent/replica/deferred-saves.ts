@@ -1,9 +1,9 @@
 import { runInBackground } from '../../../util/async/background.ts';
 import { LAST_OUTPUT_SEPARATOR } from '../../protocol/exit-diagnosis.ts';
-import type { CellTimings, StartEntry } from '../../protocol/log/entries.ts';
+import type { CellTimings, ProcessEnding, StartEntry } from '../../protocol/log/entries.ts';
 import {
   lossesAndCaveats,
-  pickPinFields,
+  maxPinKeepLevel,
   pinReason,
   unsavedCellsText,
 } from '../../protocol/log/reasons-to-keep-process.ts';
@@ -14,6 +14,7 @@ import type { CellRunRequest } from '../kernel/runtime.ts';
 import type { Logger } from '../raft/options.ts';
 import type { SupervisedProcess } from '../supervisor/supervised-process.ts';
 import type { CellGpuParameters } from '../supervisor/supervisor.ts';
+import type { LeftoverHold } from './leftover-hold.ts';
 import type { ReplicaStateTable } from './log-state-and-blobs.ts';
 import type { ReplicaLimits } from './options.ts';
 import type { SavedStateVerifier } from './saved-state-verifier.ts';
@@ -21,6 +22,9 @@ import type { CollectChangesOptions, StateCommitter } from './state-committer.ts
 
 export interface DeferredSavesDependencies {
   readonly kernel: string;
+  /** This replica's Raft member id. */
+  readonly member: number;
+  readonly leftovers: LeftoverHold;
   readonly process: SupervisedProcess;
   readonly table: ReplicaStateTable;
   readonly changes: StateCommitter;
@@ -52,6 +56,8 @@ export class DeferredSaves {
   #neededMs = 0;
   /** Why the process that ran the last cell has died, or ''. */
   #exit = '';
+  /** Whether a cell has ended here since this agent started. */
+  #hasRunCell = false;
   /** Settles when the copies of GPU state in host memory have been written, or that has failed. */
   written: Promise<unknown> = Promise.resolve();
 
@@ -61,9 +67,15 @@ export class DeferredSaves {
 
   /** Describes what a restart of the process would lose, or ''. `_` and `Out` do not count. */
   get held(): string {
-    const { table, verifier } = this.#deps;
-    const unreplicated = table.log.unreplicated.filter(({ name }) => !isIPythonResultName(name));
-    return lossesAndCaveats({ ...pickPinFields(table.log), unreplicated })[0] ?? verifier.problem;
+    const { table, verifier, leftovers } = this.#deps;
+    const state = leftovers.inForce(table.log.condition);
+    const unreplicated = state.unreplicated.filter(({ name }) => !isIPythonResultName(name));
+    return lossesAndCaveats({ ...state, unreplicated })[0] ?? verifier.problem;
+  }
+
+  get keepLevel(): number {
+    const { table, leftovers } = this.#deps;
+    return maxPinKeepLevel(leftovers.inForce(table.log.condition));
   }
 
   /** Builds the Python helper's parameters for a cell: its GPUs, and when to save its changes. */
@@ -101,22 +113,31 @@ export class DeferredSaves {
     const { changes, table } = this.#deps;
     const { decided, replacedAt, meta } = table.log;
     const { lostCells, lostUnrecorded } = changes;
-    const pinned = [
-      lostCells &&
-        `the kernel's process ended before it had saved ${lostCells}. Run from there again.${this.#exit && ` The cause: ${this.#exit}.`}`,
-      lostUnrecorded && `changes since the last saved cell are lost, because ${lostUnrecorded}.`,
-    ].filter(Boolean);
+    const lost = [
+      ...(lostCells ? [{ cause: 'cells', subject: lostCells, wasPinned: true }] : []),
+      ...(lostUnrecorded ? [{ cause: 'last cells', detail: lostUnrecorded, wasPinned: true }] : []),
+      ...(losses?.lost ?? losses?.texts.map((detail) => ({ cause: 'sentence', detail })) ?? []),
+    ];
     const isAfterUndo = replacedAt > 0 && decided.at(-1)?.at === replacedAt;
+    const event = this.#exit === '' ? (losses?.event ?? this.ending) : 'crash';
+    const exit = (this.#exit || losses?.exit)?.split(LAST_OUTPUT_SEPARATOR)[0];
     const given = {
-      ...(pinned.length > 0 && { pinned }),
-      ...(losses?.texts.length && { others: losses.texts }),
+      ...(lost.length > 0 && { lost }),
       ...(isAfterUndo && { accepted: 'pins', isAfterUndo }),
-      ...(losses?.accepted && { accepted: losses.accepted }),
+      ...(losses?.accepted && { accepted: losses.accepted, acceptedBy: losses.acceptedBy }),
       ...(meta?.visits && { isPerCell: true }),
-      ...(this.#exit !== '' &&
-        lostCells === '' && { exit: this.#exit.split(LAST_OUTPUT_SEPARATOR)[0] }),
+      ...(event && { event, exit }),
     };
     return Object.keys(given).length > 0 ? given : undefined;
+  }
+
+  /** Why the last cell's process is not the present one, if this host can tell. */
+  get ending(): ProcessEnding | undefined {
+    const { table, member } = this.#deps;
+    const last = table.log.decided.findLast(({ entry }) => entry.type === 'end')?.entry;
+    if (last?.type !== 'end' || table.log.meta?.visits) return undefined;
+    if (last.executor !== member) return 'move';
+    return this.#hasRunCell ? undefined : 'restart';
   }
 
   /** Whether cells are not saved, in a kernel whose saves give way to its user. */
@@ -188,6 +209,7 @@ export class DeferredSaves {
     this.#lastCellAt = now();
     this.#copyMs = captureMs;
     this.#exit = '';
+    this.#hasRunCell = true;
     const { unsaved, state } = process.cuda;
     const hasCopies = unsaved === 'copied' || (unsaved === 'partly-copied' && this.#lags);
     if (hasCopies && state !== 'broken') this.#write(captureMs);

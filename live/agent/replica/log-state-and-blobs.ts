@@ -10,6 +10,7 @@ import type {
   StateUnit,
 } from '../../protocol/log/entries.ts';
 import { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
+import { withoutLeftovers } from '../../protocol/log/reasons-to-keep-process.ts';
 import {
   fileBlobsOf,
   inlineBytes,
@@ -162,17 +163,17 @@ export class ReplicaStateTable {
 
   /** Which variables are lost and which are left when a running cell is lost, as sentences. */
   survivors(): string {
-    const { units, unreplicated, meta } = this.#log;
+    const { units, meta, condition } = this.#log;
     if (meta?.sessionType === JOB_SESSION_ID) return '';
     if (meta !== undefined && meta.language !== 'python') return ALL_VARIABLES_LOST_TEXT;
-    const isLost = new Set(unreplicated.map(({ name }) => name));
+    const isLost = new Set(withoutLeftovers(condition).unreplicated.map(({ name }) => name));
     const isModule = ({ kind }: StateUnit): boolean => kind === 'modules';
     const all = [...units.values()].sort((a, b) => Number(isModule(a)) - Number(isModule(b)));
     const kept = all
       .flatMap(({ names }) => names)
       .filter((name) => isUserVariableName(name) && !name.startsWith('__') && !isLost.has(name));
     const said = [
-      ...unsavedLossSentences(this.#log),
+      ...unsavedLossSentences(condition),
       nameListSentence(`Kept, ${rollbackPointText(this.#log)}`, kept),
     ].join(' ');
     return said.trim() || 'There were no variables before it.';

@@ -7,6 +7,7 @@ import {
 import { decodeUtf8, encodeUtf8 } from '../../protocol/jupyter/headers.ts';
 import { parseObject, readField } from '../../protocol/jupyter/json-fields.ts';
 import type { JupyterMessage } from '../../protocol/jupyter/message.ts';
+import { ownErrorIn, ownErrorMetadata } from '../../protocol/jupyter/own-errors.ts';
 import { buildStreamNote, withSenderPrefix } from '../../protocol/jupyter/user-notes.ts';
 import type {
   AbortEntry,
@@ -279,6 +280,6 @@ function replyOf(
   const rest = { payload: [page], user_expressions: {} };
   return {
     content: JSON.stringify({ status, execution_count, ...error, ...rest }),
-    metadata: '{}',
+    metadata: ownErrorMetadata(ownErrorIn(decodeUtf8(metadata))),
   };
 }

@@ -21,7 +21,6 @@ import type {
 import type { EntryApplyResult, KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
 import {
   isPinned,
-  maxPinKeepLevel,
   pinReason,
   unsavedCellsText,
   unsavedStateText,
@@ -67,6 +66,7 @@ import { forkedState } from '../undo/forked-state.ts';
 import { AppliedEntryNotifier } from './applied-entry-notifier.ts';
 import { DeferredSaves } from './deferred-saves.ts';
 import { evacuateLastCopy } from './evacuate-last-copy.ts';
+import { LeftoverHold } from './leftover-hold.ts';
 import { ReplicaStateTable } from './log-state-and-blobs.ts';
 import type { ReplicaOptions } from './options.ts';
 import { CellOutcomeCommitter } from './outcome-committer.ts';
@@ -112,6 +112,7 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
   readonly #verifier: SavedStateVerifier;
   readonly #undo: ReplicaUndoController;
   readonly #backlog: DeferredSaves;
+  readonly #leftovers: LeftoverHold;
   readonly #decider: CellOutcomeCommitter;
   readonly #saving: StoreSaveScheduler;
   readonly #reporter: ReplicaReporter;
@@ -187,7 +188,10 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
       onChange: () => this.#dead || this.#reporter.sendState(),
     });
     this.#verifier = verifier;
-    this.#backlog = new DeferredSaves({ ...deps, devices, verifier, changes: this.#changes });
+    const leftovers = new LeftoverHold(deps);
+    this.#leftovers = leftovers;
+    const saved = { devices, verifier, leftovers, changes: this.#changes };
+    this.#backlog = new DeferredSaves({ ...deps, ...saved, member: this.#group.member });
     this.#undo = new ReplicaUndoController({
       ...deps,
       options,
@@ -214,6 +218,8 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
       changes: this.#changes,
       saving,
       verifier,
+      leftovers,
+      backlog: this.#backlog,
       outputs,
       notify,
     };
@@ -230,6 +236,7 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
       replica: {
         log: () => table.log,
         held: () => this.#backlog.held,
+        keepLevel: () => this.#backlog.keepLevel,
         isSaved: () => this.#isSaved,
         hasKeptToVerify: () => this.#undo.hasKeptToVerify && table.log.runsCountedCell,
         survivors: () => table.survivors(),
@@ -585,6 +592,7 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
     if (isIdle && this.#group.node.leader !== NO_MEMBER) this.#decider.abandonOld();
     const maySave = isIdle && this.#isExecutor && !this.#supervisor.betweenCells.isInGpuCallback;
     this.#changes.tick(maySave && this.#backlog.isSaveDue, () => this.#backlog.saveInPause());
+    if (this.#leftovers.takeEnd()) this.#reporter.sendState();
     this.#verifier.tick();
     this.#undo.tick();
     this.#saving.tick();
@@ -716,7 +724,7 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
       // Keep the process if the gateway has given up waiting and started another cell meanwhile.
       if (this.#log.nextAttempt !== nextAttempt)
         throw new NbosError('change-refused', 'a cell has started meanwhile');
-      if (maxPinKeepLevel(this.#log) > keepLevel) return this.#reporter.state();
+      if (this.#backlog.keepLevel > keepLevel) return this.#reporter.state();
     }
     this.#options.preloader?.forget(this.kernel);
     await this.#supervisor.rest(isClosed && this.#isExecutor);
@@ -739,7 +747,8 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
       );
   }
 
-  async flush(): Promise<SavedStateReport> {
+  async flush(releasesLeftovers = false): Promise<SavedStateReport> {
+    if (releasesLeftovers && this.#log.open.size === 0) this.#leftovers.release();
     // Wait until this replica has applied the cell's end: the gateway may have heard of the end
     // from a faster replica.
     while (this.#cell?.phase.kind === 'over') await this.#ticks.wait(0);

@@ -14,6 +14,8 @@ import type {
 import type { NotifyGateway } from '../interfaces.ts';
 import type { RaftGroupMember } from '../raft/group.ts';
 import type { SupervisedProcess } from '../supervisor/supervised-process.ts';
+import type { DeferredSaves } from './deferred-saves.ts';
+import type { LeftoverHold } from './leftover-hold.ts';
 import type { ReplicaStateTable } from './log-state-and-blobs.ts';
 import type { ReplicaOutputBuffer } from './options.ts';
 import type { SavedStateVerifier } from './saved-state-verifier.ts';
@@ -29,6 +31,8 @@ export interface ReporterDependencies {
   readonly changes: StateCommitter;
   readonly saving: StoreSaveScheduler;
   readonly verifier: SavedStateVerifier;
+  readonly leftovers: LeftoverHold;
+  readonly backlog: DeferredSaves;
   readonly outputs: ReplicaOutputBuffer;
   readonly notify: NotifyGateway;
   now(): number;
@@ -133,8 +137,10 @@ export class ReplicaReporter {
   }
 
   state(): SavedStateReport {
-    const { group, table, changes } = this.#deps;
-    const state = this.#savedState();
+    const { group, table, changes, leftovers } = this.#deps;
+    const saved = this.#savedState();
+    const inForce = leftovers.inForce(saved);
+    const state = inForce === saved ? saved : { ...inForce, hasIdleLeftovers: true as const };
     const { lostCells } = changes;
     if (lostCells === '' || table.log.executor !== group.member) return state;
     // These cells will never be saved, so they must not be shown as lagging.
@@ -163,6 +169,7 @@ export class ReplicaReporter {
       .flatMap(({ names }) => names)
       .filter((each) => !isIPythonResultName(each));
     const more = names.length > NAMES_SHOWN ? ` and ${names.length - NAMES_SHOWN} more` : '';
+    const { leftoversUsedAt: _, ...facts } = process.facts;
     const shown = names.slice(0, NAMES_SHOWN).join(', ') + more;
     return {
       unreplicated: unreplicatedVariables(unreplicated, process.failed),
@@ -176,7 +183,8 @@ export class ReplicaReporter {
       ...(lost && { unloaded: `${shown}: ${lost.message.slice(0, MESSAGE_CHARS)}` }),
       ...(verification && { verification }),
       ...(verifier.lacksMemory && { verificationLacksMemory: true }),
-      ...process.facts,
+      ...(this.#deps.backlog.ending === 'restart' && { isAfterRestart: true }),
+      ...facts,
     };
   }
 }

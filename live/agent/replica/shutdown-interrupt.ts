@@ -1,3 +1,4 @@
+import { ownErrorMetadata } from '../../protocol/jupyter/own-errors.ts';
 import type { EndEntry } from '../../protocol/log/entries.ts';
 import type { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
 import { unsavedCellsText } from '../../protocol/log/reasons-to-keep-process.ts';
@@ -23,7 +24,7 @@ export function interruptedCellReply(count: number): EndEntry['reply'] {
   const rest = { execution_count: count, payload: [], user_expressions: {} };
   return {
     content: JSON.stringify({ status: 'error', ...SERVER_STOP_ERROR, ...rest }),
-    metadata: '{}',
+    metadata: ownErrorMetadata('server-stopped'),
   };
 }
 

@@ -1,8 +1,4 @@
-import {
-  maxPinKeepLevel,
-  type PinKind,
-  pinReason,
-} from '../../protocol/log/reasons-to-keep-process.ts';
+import { type PinKind, pinReason } from '../../protocol/log/reasons-to-keep-process.ts';
 import type { LeaseViolation } from '../gpu/kernel-gpu-handle.ts';
 import type { GpuReleaseAction } from '../gpu/ledger/release-requests.ts';
 import {
@@ -88,7 +84,7 @@ export function updateGpuLedger(context: SupervisorContext): void {
   const background = has('activity') ? 'activity' : has('widget') ? 'widgets' : 'nothing';
   // A thread that works would fail for the cache that it gave, since it cannot wait for a turn.
   const cacheMb = background === 'activity' ? 0 : (facts.cuda.cacheMb ?? 0);
-  const keepLevel = maxPinKeepLevel(replica.log());
+  const keepLevel = replica.keepLevel();
   // Until the reading after a trim, the ledger would take the emptied cache for tensors.
   const sizes = state.task?.to !== 'trim' && { usedMb, cacheMb };
   ledger.describe({ ...sizes, keepLevel, canPark: isFree && canPark, canRestart }, background);

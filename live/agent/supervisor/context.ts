@@ -13,6 +13,8 @@ export interface SupervisorReplicaView {
    * Describes the unsaved state that would be lost if the kernel's process ended, or returns ''.
    */
   held(): string;
+  /** How much ending the process would lose; see `PinRules.keepLevel`. */
+  keepLevel(): number;
   /** Whether the log has all changes that the process has made. */
   isSaved(): boolean;
   /** Whether `%keep` has named the kernel's current state, and that state is not verified yet. */

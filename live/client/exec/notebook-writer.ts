@@ -1,7 +1,6 @@
 import { pluralize } from '../../../core/number-text.ts';
 import type { CellRecord } from '../../protocol/api/admin-types.ts';
 import type { OutputWithDisplayId } from '../../protocol/jupyter/output-collector.ts';
-import { SERVER_STOP_ERROR } from '../../protocol/log/server-stop-error.ts';
 import type { AdminClient } from '../admin-client.ts';
 import { HttpFailure } from '../http-errors.ts';
 import type { NotebookFile } from '../notebook/notebook-file.ts';
@@ -37,16 +36,9 @@ const MAX_ARRIVAL_MS = 60_000;
 const UNDO_HINT = 'Its changes to variables stay. To make them match the file, run %undo.';
 
 /** After these errors, a rerun of the cell would not stop where this run has. */
-const UNREPEATABLE = [
-  'KeyboardInterrupt',
-  'SystemExit',
-  'StdinNotImplementedError',
-  SERVER_STOP_ERROR.ename,
-];
+const UNREPEATABLE = ['KeyboardInterrupt', 'SystemExit', 'StdinNotImplementedError'];
 /** From Python 3.13 on, a cell that ends inside a bracket or a string raises the last one. */
 const SYNTAX_ERRORS = ['SyntaxError', 'IndentationError', 'TabError', '_IncompleteInputError'];
-/** The error with which the helper stops a cell before it runs. */
-const STATE_CHANGED = 'StateChanged';
 
 type OwnCell = SentCellOutcome & { id: string };
 
@@ -355,13 +347,14 @@ const VERDICTS = {
 
 async function verdictOn(
   code: string,
-  { state, count, hasExited }: CellRecord,
+  { state, count, hasExited, ownError }: CellRecord,
   outputs: readonly OutputWithDisplayId[],
 ): Promise<'ok' | keyof typeof VERDICTS> {
   const error = outputs.findLast((each) => each.output_type === 'error')?.ename;
-  if (count === 0 || error === STATE_CHANGED) return 'not-run';
+  if (count === 0 || ownError === 'state-changed') return 'not-run';
   if (hasExited) return 'exited';
   if (state === 'ok' && error === undefined) return 'ok';
+  if (ownError === 'server-stopped') return 'stopped';
   if (state === 'aborted' || error === undefined || UNREPEATABLE.includes(error)) return 'stopped';
   if (!SYNTAX_ERRORS.includes(error)) return 'failed';
   // A syntax error in an imported file comes after the cell's first lines have run.

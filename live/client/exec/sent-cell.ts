@@ -2,10 +2,11 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import type { CellRecord } from '../../protocol/api/admin-types.ts';
 import type { GuestReplyMetadata } from '../../protocol/jupyter/guest-client-metadata.ts';
-import { buildMessage, newHeader } from '../../protocol/jupyter/headers.ts';
+import { buildMessage, decodeUtf8, newHeader } from '../../protocol/jupyter/headers.ts';
 import { parseObject, readField } from '../../protocol/jupyter/json-fields.ts';
 import type { JupyterMessage } from '../../protocol/jupyter/message.ts';
 import { displayIdOf, type NotebookOutput } from '../../protocol/jupyter/output-collector.ts';
+import { type OwnError, ownErrorIn } from '../../protocol/jupyter/own-errors.ts';
 import { parseDisplayNote } from '../../protocol/jupyter/user-notes.ts';
 import { WidgetProgressBarTracker } from '../../protocol/jupyter/widget-progress-bars.ts';
 import type { AdminClient } from '../admin-client.ts';
@@ -26,7 +27,7 @@ export interface CellOutputSink {
   note(text: string): void;
 }
 
-export interface SentCellOutcome extends Pick<CellRecord, 'state' | 'count'> {
+export interface SentCellOutcome extends Pick<CellRecord, 'state' | 'count' | 'ownError'> {
   /** whether `exit()` has ended the cell */
   hasExited?: boolean;
   guest?: GuestReplyMetadata | undefined;
@@ -52,6 +53,7 @@ export class SentCell {
   #noticeLines: string[] = [];
   #reply: Record<string, unknown> | undefined;
   #guest: GuestReplyMetadata | undefined;
+  #ownError: OwnError | undefined;
   #isIdle = false;
   #finish: (outcome: SentCellOutcome) => void = () => undefined;
 
@@ -123,6 +125,7 @@ export class SentCell {
     else if (type === 'execute_reply') {
       this.#reply = content;
       this.#guest = parseObject(message.metadata)?.['nbos'] as GuestReplyMetadata | undefined;
+      this.#ownError = ownErrorIn(decodeUtf8(message.metadata));
     } else if (type === 'status') this.#isIdle ||= content['execution_state'] === 'idle';
     else if (note !== undefined) this.#showNotice(note.text);
     else if (type === 'display_data' && this.#holdsBar(content)) return;
@@ -185,6 +188,7 @@ export class SentCell {
       count: typeof count === 'number' ? count : 0,
       hasExited: reply['nbos_exited'] === true,
       guest: this.#guest,
+      ownError: this.#ownError,
     });
   }
 }

@@ -2,6 +2,7 @@ import type { IdleGpuState } from '../../../core/state/idle-gpu-state.ts';
 import type { CellOrJobOutcome } from '../../../core/status/cell-or-job-outcome.ts';
 import type { NotebookState, StateCounts } from '../../../core/status/notebook-state.ts';
 import type { GuestReplyMetadata } from '../jupyter/guest-client-metadata.ts';
+import type { OwnError } from '../jupyter/own-errors.ts';
 import type { CellSender } from '../log/cell-sender.ts';
 import type { PinKind } from '../log/reasons-to-keep-process.ts';
 import type { GpuMemoryUse, ParkingStatus } from '../wire/gpu-memory.ts';
@@ -309,6 +310,8 @@ export interface CellRecord {
   gpuReason?: string;
   /** present if `exit()` has ended the cell, which it does only in a cell from `nbos exec` */
   hasExited?: true;
+  /** present if NotebookOS has stopped or interrupted the cell with an error of its own */
+  ownError?: OwnError | undefined;
   /** present if the outputs were not kept through a restart, because a client had received them */
   lacksOutputs?: true;
 }

@@ -47,6 +47,7 @@ export function savingStatus(language: string, report: SavedStateReport): Saving
     ['incomplete', report.unloaded ?? ''],
     ['pinned', unsavedStateText(report)],
     ['lagging', lag !== '' && `the changes of ${lag} are not saved yet`],
+    ['caveats', caveatsOf(report)[0] ?? ''],
     ['verifying', verification === 'pending' && `the variables are written, and ${check}`],
     [
       'unverified',
@@ -54,7 +55,6 @@ export function savingStatus(language: string, report: SavedStateReport): Saving
         report.stateBytes > 0 &&
         'some variables were written, but not compared with a loaded copy',
     ],
-    ['caveats', caveatsOf(report)[0] ?? ''],
   ];
   const [state, reason] = problems.find(([, reason]) => reason) ?? ['saved', ''];
   return { state, reason: reason || '' };
@@ -67,7 +67,7 @@ export function savingNeedsAttention({ state }: SavingStatus): boolean {
 
 /**
  * What the toolbar and the dashboard say beside a notebook about its variables; undefined if there
- * is nothing to say. A pending verification does not hide the kernel's `caveats`.
+ * is nothing to say.
  */
 export function savingBadge(
   saving: SavingStatus,

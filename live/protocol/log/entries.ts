@@ -87,6 +87,7 @@ export interface KernelMeta {
    * user has sent another cell.
    */
   loss?: string;
+  untold?: UntoldLosses;
   /**
    * Version number of the mutable metadata, such as the notebook's path, which grows with each
    * change. It identifies the newest values, because updates may commit to the log out of order.
@@ -259,15 +260,45 @@ export interface StartEntry {
   losses?: LossesBeforeCellStart;
 }
 
-/** What the gateway knows of losses since the user's last cell. A new loss stops the cell. */
-export interface LossesBeforeCellStart {
-  /** Sentences on the losses that no host knows of, such as cells that the store lacked. */
-  texts: readonly string[];
+/** What has ended a kernel's process. The helper's stop.py words it. */
+export type ProcessEnding = 'crash' | 'restart' | 'host-lost' | 'hibernation' | 'move';
+
+/** All calls of `nbos exec` together, or all other clients together. A loss stops each once. */
+export type LossAudience = 'exec' | 'others';
+
+/** A loss that no process can find. The helper's loss.py has its causes, their kinds and words. */
+export interface StateLoss {
+  /** Tells the helper whether it has had this loss before. */
+  readonly id: number;
+  readonly cause: string;
+  readonly subject?: string;
+  readonly detail?: string;
+  readonly event?: ProcessEnding;
+}
+
+/** What the gateway knows of losses since the user's last cell. */
+export interface UntoldLosses {
+  readonly losses?: readonly StateLoss[] | undefined;
   /**
-   * What must not stop the cell, because the user has asked for it or an error has reported it:
+   * What must not stop a cell, because the user has asked for it or an error has reported it:
    * the `pins` of the process that has ended, or `all` that differs.
    */
-  accepted?: 'pins' | 'all' | undefined;
+  readonly accepted?: 'pins' | 'all' | undefined;
+  /** Absent if both have accepted it. */
+  readonly acceptedBy?: LossAudience | undefined;
+  /** Who has been stopped for the losses of a kernel that has no helper to keep count. */
+  readonly toldTo?: LossAudience | undefined;
+}
+
+/** The losses that a cell starts with. A silent one stops it. */
+export interface LossesBeforeCellStart extends Pick<UntoldLosses, 'accepted' | 'acceptedBy'> {
+  /** Absent up to release 0.9.0. */
+  lost?: readonly StateLoss[] | undefined;
+  /** The losses as sentences, for a kernel without the helper. */
+  texts: readonly string[];
+  event?: ProcessEnding | undefined;
+  /** How the process has died, after a crash. */
+  exit?: string | undefined;
 }
 
 /**
@@ -467,6 +498,7 @@ export interface MutableKernelMeta {
   keepsRunning?: boolean;
   followers?: readonly string[];
   loss?: string;
+  untold?: UntoldLosses;
   recovered?: ForcedRecovery;
   annotatedAt?: number;
 }
@@ -486,6 +518,7 @@ const OPTIONAL = [
   'keepsRunning',
   'followers',
   'loss',
+  'untold',
   'recovered',
 ] as const;
 

@@ -65,6 +65,17 @@ const DELTA: Shape = {
 const isShutdownState = (value: unknown): boolean =>
   hasShape(value, { number: isFromOne, until: isDuration });
 
+const isLosses = optional((losses) =>
+  isArrayOf(losses, (loss) =>
+    hasShape(loss, {
+      id: isDuration,
+      cause: isText,
+      subject: optional(isText),
+      detail: optional(isText),
+    }),
+  ),
+);
+
 const DETACHMENT: Shape = {
   wasAbandoned: optional((value) => typeof value === 'boolean'),
   shutdownState: optional(isShutdownState),
@@ -72,6 +83,7 @@ const DETACHMENT: Shape = {
   keepsRunning: optional((value) => typeof value === 'boolean'),
   followers: optional((sessions) => isArrayOf(sessions, isText)),
   loss: optional(isText),
+  untold: optional((untold) => hasShape(untold, { losses: isLosses, accepted: optional(isText) })),
 };
 
 const META: Shape = {
@@ -157,7 +169,11 @@ const SHAPES: Readonly<Record<LogEntryType, Shape>> = {
     startedAt: optional(isDuration),
     patience: optional((gracePeriod) => hasShape(gracePeriod, GRACE_PERIOD_SHAPE)),
     losses: optional((losses) =>
-      hasShape(losses, { texts: (texts) => isArrayOf(texts, isText), accepted: optional(isText) }),
+      hasShape(losses, {
+        texts: (texts) => isArrayOf(texts, isText),
+        lost: isLosses,
+        accepted: optional(isText),
+      }),
     ),
   },
   yield: { ...CELL, gpus: optional(isCount), why: optional(isText) },

@@ -9,6 +9,8 @@ interface PinRules {
    * nor moves unless it is forced to. `none`: the agent can save the rest on demand.
    */
   readonly cost: 'loss' | 'caveat' | 'none';
+  /** Running a cell again makes it again, so it keeps the process only for some minutes. */
+  readonly isLeftover?: true;
   /** A host that is about to run out of memory ends lower numbers first. No pin counts as 0. */
   readonly keepLevel?: number;
   /**
@@ -38,7 +40,9 @@ const RULES = {
   /** A module of the user's writes or connects at its import. */
   import: { cost: 'loss' },
   /** A tensor is saved without its autograd graph. Also listed in `unreplicated`. */
-  graph: { cost: 'caveat', keepLevel: 1, listedAt: 4 },
+  graph: { cost: 'caveat', isLeftover: true, keepLevel: 1, listedAt: 5 },
+  /** A data loader's iterator that only its own cell has used. Also listed in `unreplicated`. */
+  loader: { cost: 'caveat', isLeftover: true, keepLevel: 1, listedAt: 5 },
   /** A variable holds an object of an untested library, whose own code decides what is saved. */
   opaque: { cost: 'caveat', keepLevel: 1, listedAt: 4 },
   /** A module, package or mapped file has changed since the process loaded it. */
@@ -211,9 +215,19 @@ export function variablesWithAutograd(state: PinFields): string[] {
 
 /** The same state without its caveats, which end with the process. */
 export function withoutCaveats<State extends Held>(state: State): State {
-  const kept = pinsOf(state).filter((pin) => rulesOf(pin).cost !== 'caveat');
-  if (kept.length === state.pinned.length) return state;
-  const holders = new Set(variablesWithAutograd(state));
+  return withoutPins(state, ({ cost }) => cost === 'caveat');
+}
+
+/** The same state without its leftovers, such as old autograd graphs. */
+export function withoutLeftovers<State extends Held>(state: State): State {
+  return withoutPins(state, ({ isLeftover }) => isLeftover === true);
+}
+
+function withoutPins<State extends Held>(state: State, goes: (rules: PinRules) => boolean): State {
+  const pins = pinsOf(state);
+  const kept = pins.filter((pin) => !goes(rulesOf(pin)));
+  if (kept.length === pins.length) return state;
+  const holders = new Set(pins.flatMap((pin) => (rulesOf(pin).isLeftover ? pin.variable : [])));
   return {
     ...state,
     ...NO_PINS,

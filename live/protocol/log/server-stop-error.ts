@@ -1,5 +1,6 @@
 import { encodeUtf8 } from '../jupyter/headers.ts';
 import { readField } from '../jupyter/json-fields.ts';
+import { ownErrorIn } from '../jupyter/own-errors.ts';
 import type { EndedCellSummary } from './entry-and-cell-summaries.ts';
 
 /** The outcome of a cell that a stopping agent has interrupted. */
@@ -11,5 +12,9 @@ const evalue = `The cell was interrupted, because ${SERVER_STOP_REASON_TEXT}.`;
 export const SERVER_STOP_ERROR = { ename, evalue, traceback: [`${ename}: ${evalue}`] };
 
 export function isEndedByServerStop(entry: EndedCellSummary['entry']): boolean {
-  return entry.type === 'end' && readField(encodeUtf8(entry.reply.content), 'ename') === ename;
+  if (entry.type !== 'end') return false;
+  const { content, metadata } = entry.reply;
+  // In the logs of release 0.9.0 this reply has no metadata, unlike any reply of a kernel.
+  if (metadata === '{}') return readField(encodeUtf8(content), 'ename') === ename;
+  return ownErrorIn(metadata) === 'server-stopped';
 }

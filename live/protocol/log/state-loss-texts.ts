@@ -1,16 +1,13 @@
 import type { Delta } from './entries.ts';
 import {
-  isExcluded,
   lossesAndCaveats,
   type PinFields,
   type PinKind,
   type ProcessPin,
-  pinReason,
   pinsOf,
-  pinsToFields,
   unsavedCellsText,
   unsavedStateReasons,
-  variablesWithAutograd,
+  withoutLeftovers,
 } from './reasons-to-keep-process.ts';
 import { isIPythonResultName } from './state-delta.ts';
 
@@ -32,13 +29,16 @@ export function rollbackPointText(state: PinFields): string {
 }
 
 /** Sentences on the cells and variables that were not saved when a process was lost. */
-export function unsavedLossSentences(state: Held): string[] {
+export function unsavedLossSentences(held: Held): string[] {
+  const state = withoutLeftovers(held);
+  // The pin of a place such as "values of own modules" says more than its name.
+  const variables = state.unreplicated.filter(({ name }) => !name.includes(' '));
   const names = (wasGone: boolean): string[] => {
-    const values = state.unreplicated.filter(({ isGone = false }) => isGone === wasGone);
+    const values = variables.filter(({ isGone = false }) => isGone === wasGone);
     return [...new Set(values.map(({ name }) => (name === '*' ? ALL_CHANGES : name)))];
   };
   const lag = unsavedCellsText(state);
-  const unsaved = new Set(state.unreplicated.map(({ name }) => name));
+  const unsaved = new Set(variables.map(({ name }) => name));
   const others = pinsOf(state)
     .filter(({ kind, variable }) => !['lag', 'unrecorded'].includes(kind) && !unsaved.has(variable))
     .map(({ reason }) => reason);
@@ -65,26 +65,6 @@ function shortList(reasons: readonly string[]): string {
   return firstFew(reasons, '; ').replace(/\b(\w+) of type \1\b/g, '$1');
 }
 
-/**
- * Sentences for the first cell after the process has ended, or ''. Values behind an import and
- * values that failed verification are saved, and the new process says which of them do not load.
- * The user has accepted the loss of what `nbos.exclude` names.
- */
-export function lostWithProcessText(state: Held): string {
-  const lost = allUnsavedStateText({
-    ...pinsToFields(pinsOf(state).filter(({ kind }) => kind !== 'import' && kind !== 'unverified')),
-    unreplicated: state.unreplicated.filter(
-      (each) => !isExcluded(each) && !isIPythonResultName(each.name),
-    ),
-  });
-  const doubt = pinReason(state, 'unverified').replace(/\.$/, '');
-  const sentences = [
-    lost && `Lost with the old process: ${lost}.`,
-    doubt && `The saved state had failed verification: ${doubt}.`,
-  ];
-  return sentences.filter(Boolean).join(' ');
-}
-
 /** The pins of the variables that are not saved for lack of disk space or memory. */
 export function diskOrMemoryPins(state: PinFields): ProcessPin[] {
   return pinsOf(state).filter(({ kind }) => kind === 'disk' || kind === 'memory');
@@ -100,18 +80,6 @@ export function unsavedForShortageText(state: PinFields): string {
       : [];
   };
   return [...clause('disk', 'disk space'), ...clause('memory', 'memory')].join('; ');
-}
-
-/** Sentences on what a kernel lacks after hibernation. Values behind an import are saved. */
-export function hibernationLossSentences(state: Held): string[] {
-  const lost = allUnsavedStateText({
-    ...pinsToFields(pinsOf(state).filter(({ kind }) => kind !== 'import')),
-    unreplicated: state.unreplicated,
-  });
-  return [
-    lost && `Lost in hibernation: ${lost}.`,
-    nameListSentence('Restored without their autograd graph', variablesWithAutograd(state)),
-  ].filter(Boolean);
 }
 
 /** A sentence that lists the first few names, with private ones last; '' if there are none. */

@@ -1,5 +1,4 @@
-import { encodeUtf8 } from '../jupyter/headers.ts';
-import { readField } from '../jupyter/json-fields.ts';
+import { ownErrorIn } from '../jupyter/own-errors.ts';
 import type { AbortReason } from './entries.ts';
 import type { EndedCellSummary } from './entry-and-cell-summaries.ts';
 
@@ -21,20 +20,10 @@ export function isErrorReply(content: string): boolean {
   }
 }
 
-/** The error of a cell that did not run after a loss. Keep in sync with the helper's stop.py. */
-const STATE_CHANGED = 'StateChanged';
-
-/** Whether the content of an execute_reply says that a loss has stopped the cell. */
-export function isStoppedByLoss(content: string): boolean {
-  return (
-    content.includes(STATE_CHANGED) && readField(encodeUtf8(content), 'ename') === STATE_CHANGED
-  );
-}
-
 /** Whether this outcome of a kernel's first cell keeps the waiting cells from running. */
 export function abortsQueuedCells({ entry, goesOn }: Outcome): boolean {
   // `stop_on_error: false` is about the cell's own errors. The cells behind would meet the loss.
-  if (goesOn) return entry.type === 'end' && isStoppedByLoss(entry.reply.content);
+  if (goesOn) return entry.type === 'end' && ownErrorIn(entry.reply.metadata) === 'state-changed';
   return entry.type === 'end'
     ? isErrorReply(entry.reply.content)
     : !NON_STOPPING_ABORTS.has(entry.entry.reason);

@@ -92,7 +92,7 @@ export type GatewayRequest =
    */
   | { t: 'save-replica'; kernel: string; member: number }
   /** Waits until all changes to the kernel's variables are in the Raft log and verified. */
-  | { t: 'flush-replica'; kernel: string; member: number }
+  | { t: 'flush-replica'; kernel: string; member: number; releasesLeftovers?: boolean }
   /**
    * Forks a kernel: makes its blobs (files of saved variables) available to the new kernel `to` on
    * each of `hosts`.
@@ -547,6 +547,10 @@ export interface SavedStateReport extends PinFields, UndoHistorySizeReport, Help
   verification?: VerificationStatus | undefined;
   /** A verification is due, and waits until a second process fits into memory. */
   verificationLacksMemory?: true | undefined;
+  /** The process has leftovers that no longer keep it. They are not among the pins. */
+  hasIdleLeftovers?: true | undefined;
+  /** The agent that ran the last cell has been restarted since. */
+  isAfterRestart?: true | undefined;
 }
 
 /** An agent's first message on each connection: its identity, capacity and kernels. */

@@ -250,7 +250,7 @@ print(np.__version__[0], model.total(), double(mean), norm([3, 4]), table['s'][0
       masked.sum(), counts['a'], *(f'{each.random():.4f}' for each in (rng, legacy, np.random)),
       np.array([1, 1]) / [3, 0])`;
     const stopped = await cell('old', reading, WITH_NOTES).catch(({ message }) => message);
-    assert.match(stopped, /^StateChanged: .*\n- this kernel has a new process.*numpy was 1\.24/m);
+    assert.match(stopped, /^StateChanged: .*\n- The version of numpy was 1\.24/ms);
     assert.is(
       await cell('old', reading, WITH_NOTES),
       '2 2003 3.0 5.0 a 2020-01-02 1 2 0.9505 0.4170 0.4360 [0.33  inf]',

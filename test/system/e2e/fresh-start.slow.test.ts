@@ -44,7 +44,7 @@ async function notebookOn(system: System, workspace: string) {
       const { text, outputs, reply } = await client.run(code, { metadata: { cellId: 'a' } });
       const notes =
         JSON.stringify(outputs).match(
-          /(this kernel has started empty|module \w+ was edited)[^}]*/g,
+          /(this kernel has started empty|module `\w+` was edited)[^}]*/g,
         ) ?? [];
       return [...notes, text.trim(), reply['ename']].filter(Boolean).join('\n');
     },
@@ -82,7 +82,7 @@ for (const hosts of ['1', '3'])
         assert.is(await run('print(other)'), '2');
         assert.match(await run('%undo shutdown-1'), /model.*modules keep any edits/s);
         const next = await run("print(model, 'other' in dir())");
-        assert.match(next, /module config was edited.*^\[0\.1\] False$/ms);
+        assert.match(next, /module `config` was edited.*^\[0\.1\] False$/ms);
       }),
   );
 

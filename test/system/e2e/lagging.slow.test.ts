@@ -118,7 +118,7 @@ onSite(
     const after = await notebook.run("print(step, 'rows' in dir())");
     assert.match(
       after,
-      /^StateChanged: .*\n.*ended before it had saved cells 2 to 3\. Run from there again/,
+      /^StateChanged: .*\n- The changes of cells 2 to 3 were not saved\. Run from there again/,
     );
     assert.match(after, /The cause: .*SIGKILL/);
     assert.not.match(after, 'GPU');

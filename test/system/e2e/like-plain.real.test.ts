@@ -56,6 +56,11 @@ const NOTEBOOK = JSON.stringify({
   cells: [{ cell_type: 'raw', source: 'x', metadata: {} }],
 });
 
+/** Whether a sentence is about a pinned value, whose loss must get a note and no stop. */
+function isOfPlaceholder(text: string): boolean {
+  return text.includes('Using what is missing raises an error');
+}
+
 interface Site {
   readonly system: System;
   readonly server: StockServer;
@@ -174,12 +179,15 @@ class Pair {
     let ran = await run();
     if (ran.reply['ename'] === 'StateChanged') {
       assert.ok(this.mayStop, `nothing excuses this error: ${ran.reply['evalue']}`);
-      this.notes.push(String(ran.reply['evalue']));
+      const stop = String(ran.reply['evalue']);
+      const causes = stop.split('\n').filter((line) => line.startsWith('- '));
+      assert.not.ok(causes.every(isOfPlaceholder), `this stop is needless: ${stop}`);
+      this.notes.push(stop);
       ran = await run();
       assert.is.not(ran.reply['ename'], 'StateChanged', `stopped twice: ${ran.reply['evalue']}`);
     }
     const { text, notes } = shownBy(ran.outputs, ran.reply);
-    if (this.#hasAsked) this.notes.push(...notes);
+    this.notes.push(...notes.filter((note) => this.#hasAsked || isOfPlaceholder(note)));
     this.mayStop = false;
     this.#hasAsked = false;
     return { text, reply: ran.reply };

@@ -1,4 +1,4 @@
-import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { suite } from 'uvu';
@@ -6,7 +6,9 @@ import * as assert from 'uvu/assert';
 import { UNKNOWN_IMPORT_LOCK } from '../../live/helper/later-python.ts';
 import { ownCache } from '../../support/own-cache.ts';
 import { testWithPart } from '../../support/skip.ts';
+import { NotebookClient } from './notebook-client.ts';
 import { missingKernel } from './parts.ts';
+import { untilSaved } from './stored.ts';
 import { LONG_HOST_TIMEOUT, NO_POOL, System } from './system.ts';
 
 const PID = 'import os; print(os.getpid())';
@@ -21,10 +23,10 @@ const test = suite('losses');
 
 type Body = (system: System, workspace: string) => Promise<void>;
 
-function withSystem(what: string, hosts: number, body: Body): void {
+function withSystem(what: string, hosts: number, body: Body, more: string[] = []): void {
   testWithPart(test, missingKernel, what, async () => {
     const workspace = mkdtempSync(join(tmpdir(), 'nbos-losses-'));
-    const words = ['--hosts', String(hosts), '--workspace', workspace];
+    const words = ['--hosts', String(hosts), '--workspace', workspace, ...more];
     const system = await System.up([...NO_POOL, ...words, ...LONG_HOST_TIMEOUT]);
     let left: unknown[] = [];
     try {
@@ -35,18 +37,6 @@ function withSystem(what: string, hosts: number, body: Body): void {
     }
     assert.equal(left, [], 'left behind');
   });
-}
-
-/** Kills the kernel's idle process, and waits until another has taken its place. */
-async function crash(system: System, id: string): Promise<void> {
-  const pidOf = async (): Promise<number> => {
-    const { replicas, executor } = await system.kernel(id);
-    const replica = replicas.find((each) => each.id === executor);
-    return replica?.process === 'ready' ? replica.pid : 0;
-  };
-  const pid = await system.until('it has a process', async () => (await pidOf()) || undefined);
-  system.kill(pid);
-  await system.until('it has a new process', async () => ![0, pid].includes(await pidOf()));
 }
 
 withSystem('a kernel moves until a move would lose something', 3, async (system, workspace) => {
@@ -89,9 +79,9 @@ withSystem('a loss stops one cell, and those queued behind it', 1, async (system
   edit(1);
   const { id, client } = await system.notebook();
   const saves = 'open("checkpoint", "w").close(); print(config.rate())';
-  const tie = 'batches = (n for n in range(9))';
+  const tie = 'config.batches = (n for n in range(9))';
   await client.run(`import config, os\n${tie}`);
-  await crash(system, id);
+  await system.crashKernel(id);
   await system.until('the new process has no pin', async () => {
     return (await system.kernel(id)).pinned.length === 0;
   });
@@ -102,7 +92,7 @@ withSystem('a loss stops one cell, and those queued behind it', 1, async (system
   assert.equal([first!['ename'], second!['status']], ['StateChanged', 'aborted']);
   assert.match(
     String(first!['evalue']),
-    /batches: generator.*the cause: .*SIGKILL/s,
+    /^Your kernel crashed \(.*SIGKILL.*`config\.batches`.*generator.*Everything else is back/s,
     String(first!['evalue']),
   );
   assert.not.ok(existsSync(join(workspace, 'checkpoint')));
@@ -122,13 +112,19 @@ withSystem('a loss stops one cell, and those queued behind it', 1, async (system
   // Nothing could show an edit that comes while the kernel hibernates.
   assert.is((await system.nbos(['sleep', id])).stderr, '');
   edit(22);
-  assert.match(String((await client.run(saves)).reply['evalue']), 'the module config was edited');
+  assert.match(
+    String((await client.run(saves)).reply['evalue']),
+    /^Your notebook hibernated.*module `config` was edited/s,
+  );
   assert.is((await client.run(saves)).text, '22\n');
 
   await client.run(tie);
   await system.restart();
   const later = await system.client(id);
-  assert.match(String((await later.run(saves)).reply['evalue']), 'batches: generator');
+  assert.match(
+    String((await later.run(saves)).reply['evalue']),
+    /^The server restarted.*`config\.batches`/s,
+  );
   assert.is((await later.run(saves)).text, '22\n');
 });
 
@@ -140,6 +136,71 @@ function writeIn(folder: string, files: Record<string, string>): void {
     writeFileSync(join(folder, name), text);
   }
 }
+
+withSystem('every replica calls a restart of the site by its name', 3, async (system) => {
+  const { id, client } = await system.notebook();
+  await client.run('import atexit; atexit.register(int)');
+  await system.restart();
+  await system.fault({ fault: 'move-every-cell', on: true });
+  const later = await system.untilAvailable('it is back', () => system.client(id));
+  assert.match(String((await later.run('1')).reply['evalue']), /^The server restarted/);
+});
+
+withSystem("a crash in Run All names a library's lost state", 1, async (system, workspace) => {
+  writeIn(workspace, {
+    'site-packages/ids.py': 'import itertools\nnew = itertools.count().__next__',
+  });
+  const { client } = await system.notebook();
+  const cells = ["import os, sys; sys.path.append('site-packages'); import ids", 'ids.new()'];
+  const replies = [...cells, 'os._exit(1)'].map((code) => client.execute(code).done);
+  assert.match(String((await replies.at(-1)!)['evalue']), 'ids has changed its variable ids.new');
+  const stopped = await client.run('ids.new()', { metadata: { nbos: { guest: true } } });
+  assert.match(String(stopped.reply['evalue']), 'The library `ids` has started afresh');
+});
+
+withSystem("a user's own StateChanged is an ordinary error", 1, async (system, workspace) => {
+  const raises = 'class StateChanged(Exception): pass\nphase = 2; raise StateChanged';
+  await system.nbos(['exec', join(workspace, 'a.ipynb'), '--create', '--append', raises]);
+  assert.match(readFileSync(join(workspace, 'a.ipynb'), 'utf8'), 'phase = 2');
+  const { client } = await system.notebook();
+  const queued = [raises, 'pass'].map((code) => client.execute(code, { stopOnError: false }).done);
+  assert.is((await queued[1]!)['status'], 'ok');
+});
+
+withSystem(
+  'the cells that the store lacked stop each client after a restart of the gateway',
+  2,
+  async (system) => {
+    const { token } = await system.json<{ token: string }>('/nbos/tokens', {
+      method: 'POST',
+      body: '{"name":"ann"}',
+    });
+    const headers = { authorization: `token ${token}` };
+    const made = await fetch(`${system.url}/api/kernels`, { method: 'POST', headers, body: '{}' });
+    const { id } = (await made.json()) as { id: string };
+    const open = () =>
+      system.untilAvailable('a link', () => NotebookClient.open(system.url, token, id));
+    const before = await open();
+    await before.run('model = "untrained"');
+    await untilSaved(system, id, 'model');
+    const { host } = (await system.kernel(id)).replicas[0]!;
+    const { pid } = (await system.status()).hosts.find((each) => each.id === host)!;
+    await before.run('model = "trained"');
+    system.kill(pid);
+    before.close();
+    await system.until('it waits', async () => (await system.kernel(id)).waitsForHost);
+    assert.is((await system.nbos(['recover', id, '--from', 'store'])).status, 0);
+    for (const metadata of [{ nbos: { guest: true } }, { cellId: 'a' }]) {
+      await system.restartGateway();
+      const after = await open();
+      const { reply } = await after.run('print(model)', { metadata });
+      assert.match(String(reply['evalue']), /server was lost.*changes of (cell \[2\]|the last)/s);
+      assert.is((await after.run('print(model)', { metadata })).text, 'untrained\n');
+      after.close();
+    }
+  },
+  ['--split', '--restart-gateway', '--trust-users'],
+);
 
 withSystem("a hibernation keeps a library's submodule as it was", 1, async (system, workspace) => {
   writeIn(workspace, {
@@ -169,7 +230,7 @@ testWithPart(
       const cause = /NotebookOS cannot follow imports on Python 3\./;
       await client.run('kept = 7');
       assert.match((await system.nbos(['sleep', id])).stderr, cause);
-      await crash(system, id);
+      await system.crashKernel(id);
       const { reply } = await client.run('print(kept)');
       assert.is(reply['ename'], 'StateChanged');
       assert.match(String(reply['evalue']), cause);

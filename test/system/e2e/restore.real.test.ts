@@ -90,7 +90,7 @@ live('a recovery from the store loses only unsaved cells, and names them', () =>
     const asked = await system.nbos(['recover', id, '--from', 'store']);
     assert.is(asked.status, 0, asked.stderr);
     const { text } = await client.run('print(x, "y" in globals())', WAIT);
-    assert.match(text, /^NotebookOS: all hosts that had this kernel are lost\..* what \[2\] did /);
+    assert.match(text, /^NotebookOS: your notebook's server was lost\. The changes of cell \[2\] /);
     assert.match(text, /1 False\n$/);
     assert.is((await client.run('print(x)')).text, '1\n');
   }),
@@ -209,7 +209,10 @@ live('the user is told when a damaged snapshot leaves only an older one', () =>
     const cell = client.execute('first', WAIT);
     // If the gateway has restored the kernel before anybody asked, the next cell is stopped once.
     assert.is((await cell.done)['ename'], recovered.status === 0 ? undefined : 'StateChanged');
-    assert.match(JSON.stringify(cell.outputs), /is damaged. Its variables come from an older copy/);
+    assert.match(
+      JSON.stringify(cell.outputs),
+      /may be missing, because the newest copy .* is damaged/,
+    );
     assert.is((await client.execute('first', WAIT).done)['status'], 'ok');
   }),
 );

@@ -132,7 +132,7 @@ scenario('a save leaves users their disk, and zeros take none', 200, async ({ sy
   assert.match(await run('nbos.save(); nbos.save()'), /^NotebookOS: .* left out `features`.*$/);
   await crash();
   const cell = 'print(int(replay.sum()) >> 20, replay.argmax() >> 20, small[-1])';
-  assert.match(await run(cell), /^StateChanged: .*features: too little disk.*cause: .*SIGKILL/s);
+  assert.match(await run(cell), /^StateChanged: .*SIGKILL.*`features`.*too little disk/s);
   assert.match(await run(cell), /56 9 99999.0$/m);
   assert.ok(freeMbOf(disk) > 170, `${freeMbOf(disk)} MB are free`);
   await run('%undo earlier');

@@ -8,6 +8,7 @@ import type {
   KernelStatus,
   SystemStatus,
 } from '../../../live/protocol/api/admin-types.ts';
+import { findFreePort } from '../../../live/protocol/wire/free-port.ts';
 import { PROGRAM } from '../../support/program.ts';
 import { NotebookClient, WAIT_MS } from './notebook-client.ts';
 
@@ -50,7 +51,9 @@ export class System {
     prefix: readonly string[] = [],
   ): Promise<System> {
     const system = new System(data ?? mkdtempSync(join(tmpdir(), 'nbos-test-')));
-    system.#upWords = ['up', '--port', '0', '--enable-faults', ...args];
+    // A gateway that is started again must get the same port.
+    const port = args.includes('--restart-gateway') ? await findFreePort() : 0;
+    system.#upWords = ['up', '--port', String(port), '--enable-faults', ...args];
     await system.start(system.#upWords, prefix);
     return system;
   }
@@ -180,6 +183,27 @@ export class System {
   kill(pid: number | undefined): void {
     if (pid === undefined || pid <= 1) throw new Error(`no process to kill: ${pid}`);
     process.kill(pid, 'SIGKILL');
+  }
+
+  /** Kills the kernel's idle process, and waits until another has taken its place. */
+  async crashKernel(id: string): Promise<void> {
+    const pidOf = async (): Promise<number> => {
+      const { replicas, executor } = await this.kernel(id);
+      const replica = replicas.find((each) => each.id === executor);
+      return replica?.process === 'ready' ? replica.pid : 0;
+    };
+    const pid = await this.until('it has a process', async () => (await pidOf()) || undefined);
+    this.kill(pid);
+    await this.until('it has a new process', async () => ![0, pid].includes(await pidOf()));
+  }
+
+  /** Kills the gateway of a site with `--restart-gateway`, and waits for its successor. */
+  async restartGateway(): Promise<void> {
+    const { pid } = (await this.status()).gateway;
+    this.kill(pid);
+    await this.untilAvailable('a new gateway answers', async () => {
+      return (await this.status()).gateway.pid !== pid;
+    });
   }
 
   /** Polls until the condition holds, and returns its value. An error of `ask` fails the test. */

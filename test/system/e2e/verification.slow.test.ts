@@ -136,7 +136,7 @@ withSystem('the only replica is verified before it moves or sleeps', SINGLE, asy
   assert.ok((await post('sleep')).ok);
   writeFileSync(join(WORKSPACE, 'nets.py'), 'class Renamed: pass');
   const { reply } = await client.run('pass');
-  assert.match(String(reply['evalue']), '`net` could not be loaded in this process');
+  assert.match(String(reply['evalue']), '`net` could not be loaded');
   await untilSaving(system, id, 'incomplete');
 });
 

@@ -95,9 +95,15 @@ export function librariesPage(cases: readonly LibraryCase[]): string {
       `* ${namesOf(libraries.filter((each) => each.isIndirect))}, as the table's libraries use them.`,
     ].join('\n'),
     '## Other libraries',
-    'Objects of other libraries are saved too. If the library pickles an object with its own code, ' +
-      'or has [state of its own](saving-rules.md#caveats), the kernel ' +
-      '[keeps its process](../guarantees.md#a-library-is-not-tested).',
+    'Objects of other libraries are saved too. Such a library [keeps the process]' +
+      '(../guarantees.md#silent-losses) in three cases:',
+    [
+      '* It pickles one of your objects with its own code, which may leave something out.',
+      '* Something inside it differs from what its import left, such as a counter, a cache or a ' +
+        'random generator. Its loggers and plain settings are saved, and do not count.',
+      '* It has native code, or an object whose state cannot be read, and a cell can have called ' +
+        'it. An import statement is no call, but any use in one of your modules is.',
+    ].join('\n'),
     'A kernel uses a library if a cell imports it, a module beside the notebook imports it at its ' +
       'top level, or a variable holds one of its objects. The standard library, your own modules ' +
       'and the dependencies that a library loads do not count.',

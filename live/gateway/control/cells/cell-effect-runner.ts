@@ -51,7 +51,7 @@ import { cacheAnsweredCell, sendReply } from './replies.ts';
 import type { SaveBeforeMove } from './save-before-move.ts';
 import { isSuspended, schedulerExecutionOf, submittedAtOf } from './scheduler-queries.ts';
 import { sharedGpuClaimFor } from './shared-gpu-claim.ts';
-import { stateLossesAtStart } from './state-loss.ts';
+import { stateLossesAtStart, untoldAfterCell } from './state-loss.ts';
 import type { SuspensionNotices } from './suspension-notices.ts';
 import type { UnsavedResultStore } from './unsaved-results.ts';
 import type { WaitNotices } from './wait-notices.ts';
@@ -218,7 +218,8 @@ export class CellEffectRunner {
     const waits = cell !== undefined && !couldContinueElsewhere(hosts, kernel, cell, host);
     const patience = waits ? ENDLESS_GRACE : fixedGracePeriod(limits.patienceLeastMs);
     if (cell !== undefined) Object.assign(cell, { patience, isPreparing: true });
-    const losses = cell && stateLossesAtStart(kernel, cell);
+    const losses = cell && stateLossesAtStart(kernel, cell, this.#options.isUp);
+    if (cell !== undefined) cell.lastLossId = losses?.lost?.at(-1)?.id;
     const claim =
       cell &&
       sharedGpuClaimFor(loop.core.state, schedulerExecutionOf(loop, cell), this.#options.table);
@@ -271,6 +272,9 @@ export class CellEffectRunner {
 
   #reply(kernel: LiveKernel, cell: GatewayCell): void {
     const { delivery } = this.#options;
+    const untold = untoldAfterCell(kernel, cell);
+    if (untold) this.#options.notifyLifecycle(kernel, { kind: 'annotated', fields: { untold } });
+    if (cell.decision?.type === 'end') kernel.notices.cellEnded();
     this.#options.notices.ended(kernel, cell);
     this.#options.suspensionNotices.ended(kernel, cell);
     kernel.mutable.cellQueue.cells.delete(cell.cell);

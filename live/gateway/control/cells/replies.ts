@@ -1,3 +1,4 @@
+import { ownErrorMetadata } from '../../../protocol/jupyter/own-errors.ts';
 import type { SubmitEntry } from '../../../protocol/log/entries.ts';
 import { isEndedByServerStop, SERVER_STOP_ERROR } from '../../../protocol/log/server-stop-error.ts';
 import { isBetweenCellGpuRequest } from '../../../protocol/wire/between-cell-gpu.ts';
@@ -35,7 +36,8 @@ export function sendReply(delivery: MessageDelivery, kernel: LiveKernel, cell: G
     const { id } = kernel;
     if (cell.attempt === 0) delivery.status(kernel, 'busy', header, cell.cell);
     if (error !== null) showError(error);
-    const message = buildResponseMessage('execute_reply', id, header, JSON.stringify(reply));
+    const mark = ownErrorMetadata(error === null ? undefined : 'aborted');
+    const message = buildResponseMessage('execute_reply', id, header, JSON.stringify(reply), mark);
     delivery.answer(kernel, asker, 'shell', message, cell.cell);
   }
   delivery.status(kernel, 'idle', header, cell.cell);

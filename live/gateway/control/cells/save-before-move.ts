@@ -1,8 +1,11 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../../core/errors.ts';
 import { buildStreamNote } from '../../../protocol/jupyter/user-notes.ts';
-import { unsavedCellsText } from '../../../protocol/log/reasons-to-keep-process.ts';
-import type { SaveCheckAnswer } from '../../../protocol/wire/messages.ts';
+import {
+  unsavedCellsText,
+  withoutLeftovers,
+} from '../../../protocol/log/reasons-to-keep-process.ts';
+import type { GatewayRequest, SaveCheckAnswer } from '../../../protocol/wire/messages.ts';
 import type { MessageDelivery } from '../delivery/delivery.ts';
 import type { PickDependencies } from '../dependencies.ts';
 import { type GatewayCell, requestHeaderOf } from '../kernels/cell.ts';
@@ -15,6 +18,8 @@ export interface SaveBeforeMoveOptions
   delivery: MessageDelivery;
   isLost: (host: string) => boolean;
 }
+
+type FlushRequest = Extract<GatewayRequest, { t: 'flush-replica' }>;
 
 const AGAIN_MS = 250;
 /**
@@ -82,8 +87,13 @@ export class SaveBeforeMove {
    * Asks the replica that ran the latest cell to write its pending variable changes to the Raft log
    * and verify them. Resolves when it has done so, has failed or is lost. Returns undefined if
    * `leaving` is not that replica's Raft member id, or there is nothing to wait for.
+   * With `releasesLeftovers`, those no longer keep the process.
    */
-  flush(kernel: LiveKernel, leaving: number | undefined): Promise<unknown> | undefined {
+  flush(
+    kernel: LiveKernel,
+    leaving: number | undefined,
+    releasesLeftovers = false,
+  ): Promise<unknown> | undefined {
     const { log, waiters, isLost, notifyLifecycle } = this.#options;
     const last = kernel.members.get(kernel.executor);
     if (last === undefined || last.member !== leaving) return undefined;
@@ -92,26 +102,28 @@ export class SaveBeforeMove {
     const isAway = (): boolean => last.givenUp || isLost(host);
     if (isAway()) return undefined;
     const isLogged = position?.kept === undefined && unsavedCellsText(kernel.report) === '';
-    if (isLogged && kernel.replicaWithOriginals === undefined) return undefined;
+    const hasLeftovers = releasesLeftovers && withoutLeftovers(kernel.report) !== kernel.report;
+    const hasNothing = (): boolean =>
+      isLogged && kernel.replicaWithOriginals === undefined && !(hasLeftovers && last.ready);
+    if (hasNothing()) return undefined;
+    const request = { t: 'flush-replica' as const, kernel: kernel.id, member, releasesLeftovers };
     const over = new AbortController();
-    const flushed = this.#askToFlush(kernel.id, host, member, over.signal)
+    const flushed = this.#askToFlush(host, request, over.signal)
       .then((answer) => notifyLifecycle(kernel, { kind: 'verified', member, answer }))
       .catch((err) => {
         if (!over.signal.aborted) log.warn({ err, kernel: kernel.id }, 'a kernel was not flushed');
       });
-    const isGone = (): boolean =>
-      isAway() || (isLogged && kernel.replicaWithOriginals === undefined);
-    const gone = waiters.until(isGone, undefined, over.signal);
+    const gone = waiters.until(() => isAway() || hasNothing(), undefined, over.signal);
     return Promise.race([flushed, gone]).finally(() => over.abort());
   }
 
   /** Retries on `link-lost`: within seconds the host is either back or declared lost. */
-  async #askToFlush(kernel: string, host: string, member: number, over: AbortSignal) {
+  async #askToFlush(host: string, request: FlushRequest, over: AbortSignal) {
     const { links, limits } = this.#options;
     const until = performance.now() + limits.restoreMs;
     for (; ; await sleep(AGAIN_MS, undefined, { signal: over }))
       try {
-        return await links.request(host, { t: 'flush-replica', kernel, member }, limits.restoreMs);
+        return await links.request(host, request, limits.restoreMs);
       } catch (error) {
         if ((error as NbosError).code !== 'link-lost' || performance.now() > until) throw error;
       }

@@ -11,7 +11,6 @@ import {
   buildStreamNote,
   type WaitNoteKind,
 } from '../../../protocol/jupyter/user-notes.ts';
-import { hibernationLossSentences } from '../../../protocol/log/state-loss-texts.ts';
 import type { MessageDelivery } from '../delivery/delivery.ts';
 import { buildResponseMessage } from '../delivery/jupyter-replies.ts';
 import type { HostRegistry } from '../hosts/host-registry.ts';
@@ -29,7 +28,6 @@ import {
   noteForNotice,
 } from '../kernels/pending-notices.ts';
 import type { GpuRequestLimits } from './gpu-request-limits.ts';
-import { lossNoticesAfterCell } from './state-loss.ts';
 import { cellWaitReasonText } from './wait-reason.ts';
 
 const POLL_MS = 500;
@@ -186,7 +184,6 @@ export class WaitNotices {
 
   /** Call before a cell's reply. Takes back the notice about a silent host, if the cell has one. */
   ended(kernel: LiveKernel, cell: GatewayCell): void {
-    this.#warn(kernel, cell, lossNoticesAfterCell(kernel, cell));
     // A short cell can end before a poll has seen that its wait is over.
     if (cell.decision?.type === 'end' && this.#said.get(cell)?.kind === 'waiting')
       this.#sayStarted(kernel, cell);
@@ -228,8 +225,7 @@ export class WaitNotices {
       // separate notice about waking from hibernation.
       if (notices.has('reopened') && !kernel.unsavedStateText && !kernel.report.unloaded)
         notices.slept(false);
-      const isLossTold = notices.hasSlept && kernel.unsavedStateText !== '';
-      notices.cellStarts(kernel.members.get(cell.executor), isLossTold);
+      notices.cellStarts();
       const all = notices.take().filter((each) => !kernel.isJob || isNoticeForJobs(each));
       for (const each of all.filter((each) => !isWarning(each))) {
         const id = `nbos-${each.kind}-${cell.cell}`;
@@ -249,12 +245,11 @@ export class WaitNotices {
       this.#warn(kernel, cell, all.filter(isWarning));
     }
     if (notices.hasSlept && isInteractive(cell.submit)) {
-      const lost = ['', ...hibernationLossSentences(kernel.report)].join(' ');
       const except =
         kernel.report.unloaded === undefined ? '' : ` except for ${kernel.report.unloaded}`;
       const { slept } = kernel.life;
       const why = slept === undefined ? '' : ` It had hibernated because ${slept.reason}.`;
-      const text = `the kernel woke from hibernation in ${this.#secondsOf(kernel, cell)} s, with its variables${except}.${lost}${why}`;
+      const text = `the kernel woke from hibernation in ${this.#secondsOf(kernel, cell)} s, with its ${kernel.unsavedStateText && 'saved '}variables${except}.${why}`;
       this.#send(kernel, cell, text);
       this.#woke.set(cell, text);
     }

@@ -8,6 +8,7 @@ import { type StateFile, stateFile } from '../../state-file.ts';
 import type { PickDependencies } from '../dependencies.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { scalesToZero } from '../kernels/lifecycle/scale-to-zero.ts';
+import { withSiteEndedLoss } from '../kernels/lifecycle/untold-losses.ts';
 import { kernelFromReport } from '../kernels/recovery-from-reports.ts';
 
 export interface ArchivedKernelsOptions
@@ -37,10 +38,9 @@ export class ArchivedKernels {
     const { table, loop, file, onNamed } = this.#options;
     for (const stored of file?.read()?.kernels ?? []) {
       if (table.wasRemoved(stored.meta.kernel)) continue;
-      const kernel = kernelFromReport(stored, table.newSession(), 'archived');
+      const meta = stored.wasAwake ? withSiteEndedLoss(stored.meta, Date.now()) : stored.meta;
+      const kernel = kernelFromReport({ ...stored, meta }, table.newSession(), 'archived');
       this.#kernels.set(kernel.id, stored);
-      if (stored.wasAwake)
-        kernel.notices.add({ kind: 'site-ended', isPython: stored.meta.language === 'python' });
       table.add(kernel);
       onNamed(kernel);
       const { need, gpuType, replicas } = kernel.meta;

@@ -35,6 +35,7 @@ import type { LifecycleEvent } from '../kernels/lifecycle/events.ts';
 import { MINUTE_MS, MINUTES_PER_DAY } from '../kernels/lifecycle/hibernation-decision.ts';
 import { targetReplicaCount } from '../kernels/lifecycle/replica-count.ts';
 import { scalesToZero } from '../kernels/lifecycle/scale-to-zero.ts';
+import { untoldAccepting } from '../kernels/lifecycle/untold-losses.ts';
 import { KernelLifecycleState } from '../kernels/lifecycle-state.ts';
 import type { NotebookLocator } from '../kernels/notebook-locator.ts';
 import type { KernelNotice } from '../kernels/pending-notices.ts';
@@ -216,6 +217,7 @@ export class KernelControl implements KernelService {
       name: basename(path),
       sessionType: UNFINISHED_FORK_SESSION_TYPE,
       jupyterSession: '',
+      untold: { accepted: 'all' },
       createdAt: Date.now(),
       session: this.#options.table.newSession(),
     };
@@ -635,6 +637,12 @@ export class KernelControl implements KernelService {
     if (cell === undefined) return;
     this.#options.interventions.onKernel(kernel, 'interrupt', by, { cell });
     this.#options.cells.interruptOnly(kernel, cell);
+  }
+
+  /** Call when the owner has asked for all that the kernel has lost. Her next cell then runs. */
+  acceptLosses(kernel: LiveKernel): void {
+    const fields = { untold: untoldAccepting(kernel.meta, 'all') };
+    this.#options.lifecycle.step(kernel, { kind: 'annotated', fields });
   }
 
   /** A loss that somebody other than the owner has forced stops the owner's next cell. */

@@ -20,6 +20,7 @@ import type {
 } from '../kernels/lifecycle/events.ts';
 import { whyNotHibernate } from '../kernels/lifecycle/hibernation-checks.ts';
 import { stepLifecycle } from '../kernels/lifecycle/step.ts';
+import { untoldAccepting } from '../kernels/lifecycle/untold-losses.ts';
 import type { ReplicaRecord } from '../kernels/lifecycle-state.ts';
 import type { ArchivedKernels } from './archived-kernels.ts';
 import { memoryPressureEvents } from './host-memory-pressure.ts';
@@ -126,9 +127,15 @@ export class LifecycleRunner {
    * @throws NbosError change-refused
    */
   hibernate(kernel: LiveKernel, force: boolean, isByOwner = true): Promise<void> {
-    if (force && isByOwner && whyNotHibernate(kernel) === '') kernel.notices.accept('pins');
-    const isDue = !force && kernel.isUnverified && !kernel.isNeeded;
-    const verified = isDue ? this.#options.savedFirst.flush(kernel, kernel.executor) : undefined;
+    const isOwnWish = isByOwner && whyNotHibernate(kernel) === '';
+    if (force && isOwnWish)
+      this.step(kernel, {
+        kind: 'annotated',
+        fields: { untold: untoldAccepting(kernel.meta, 'pins') },
+      });
+    const isDue = !force && (isOwnWish || (kernel.isUnverified && !kernel.isNeeded));
+    const { savedFirst } = this.#options;
+    const verified = isDue ? savedFirst.flush(kernel, kernel.executor, isOwnWish) : undefined;
     return verified?.then(() => this.#hibernate(kernel, false)) ?? this.#hibernate(kernel, force);
   }
 

@@ -124,6 +124,8 @@ export interface GatewayCell {
   isPreparing?: boolean;
   /** a notice about the cell's wait has been shown under the cell */
   noticed: boolean;
+  /** The id of the newest loss in the cell's START entry. */
+  lastLossId?: number | undefined;
   /**
    * What became of the cell's outputs. `sent`: the default. `missed`: the last outputs may not have
    * reached any browser page. `saved`: the notebook's file has the outputs.

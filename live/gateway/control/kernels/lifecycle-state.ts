@@ -112,6 +112,8 @@ export interface PendingRestore {
   phase: 'saving' | 'due' | 'asked' | 'asked-empty';
   /** The kernel is known to be in the store, so finding nothing there is an error. */
   isStored: boolean;
+  /** The new log's metadata has a loss, until the store's answer says what is really lost. */
+  isLossAssumed?: boolean;
 }
 
 /** Where the kernel's Raft log is: on hosts, in the store, or on its way between them. */

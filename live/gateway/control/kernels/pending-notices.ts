@@ -2,7 +2,6 @@ import { LAST_OUTPUT_SEPARATOR } from '../../../protocol/exit-diagnosis.ts';
 import type { NoteKind, UserNote } from '../../../protocol/jupyter/user-notes.ts';
 import {
   formatUtcDay,
-  type LossesBeforeCellStart,
   type ShutdownStateRef,
   shutdownStateName,
 } from '../../../protocol/log/entries.ts';
@@ -17,53 +16,14 @@ export type KernelNotice =
   /** The notebook was reopened after a shutdown. `loss` names the cells that the shutdown ended. */
   | { kind: 'fresh-start'; state: ShutdownStateRef; loss: string | undefined }
   /** The notebook has a kernel back that was left behind. `isByName`: the file may be another. */
-  | { kind: 'reopened'; isByName: boolean; lacksUnsaved?: boolean }
+  | { kind: 'reopened'; isByName: boolean }
   /** The notebook was reopened in another directory. */
   | { kind: 'moved'; from: string }
   /** A returning host has made a kernel of its outdated log. */
   | { kind: 'set-aside'; host: string; notebook: string }
-  | { kind: 'site-ended'; isPython: boolean }
   | { kind: 'process-died'; exit: string }
-  | { kind: 'new-process'; host: string }
   /** A pin has kept the kernel from hibernating: for the memory of `host`, or else by the timer. */
-  | { kind: 'stayed-awake'; pin: string; host: string | undefined }
-  /** The cell runs in a new process, which lacks the unsaved values that `lost` describes. */
-  | { kind: 'left-behind'; lost: string; hasMoved: boolean; exit?: string | undefined }
-  /** The kernel was restored from an older snapshot, because the store's newest one is damaged. */
-  | { kind: 'older-save'; store: string }
-  | HostsLost;
-
-/** Identifies one process of a kernel. */
-interface Process {
-  readonly member: number;
-  readonly announcedPid?: number | undefined;
-}
-
-function isSame(a: Process, b: Process): boolean {
-  return a.member === b.member && a.announcedPid === b.announcedPid;
-}
-
-interface HostsLost {
-  kind: 'hosts-lost';
-  isPerCell: boolean;
-  /** name of the store that the kernel continues from; '' for none */
-  store: string;
-  /** execution counts of the cells whose changes the store lacks */
-  lost: readonly number[] | 'all' | 'unknown';
-}
-
-/** The kinds of notice that stop the user's next cell. */
-const LOSSES: readonly KernelNotice['kind'][] = [
-  'site-ended',
-  'new-process',
-  'older-save',
-  'hosts-lost',
-  'left-behind',
-];
-
-function isLoss({ kind }: KernelNotice): boolean {
-  return LOSSES.includes(kind);
-}
+  | { kind: 'stayed-awake'; pin: string; host: string | undefined };
 
 /** What to show under a kernel's next cell. */
 export class PendingNotices {
@@ -71,40 +31,22 @@ export class PendingNotices {
   #hasSlept = false;
   /** No cell has run since a restart, so a wake brings no variables back. */
   #isEmptied = false;
-  /** The process that has values which are not saved, and their description. */
-  #holder: (Process & { lost: string; exit?: string }) | undefined;
   /** The last notice about a pin that kept the kernel awake. */
   #toldAwake = '';
-  #accepted: LossesBeforeCellStart['accepted'];
+  #crash: string | undefined;
 
-  /** What must not stop the user's next cell. */
-  get accepted(): LossesBeforeCellStart['accepted'] {
-    return this.has('forked') ? 'all' : this.#accepted;
+  /** How the process of the last cell has died, if it has. */
+  get crash(): string | undefined {
+    return this.#crash;
   }
 
-  /** Call when the user has asked for a loss, or an error has reported it. */
-  accept(what: 'pins' | 'all'): void {
-    if (this.#accepted !== 'all') this.#accepted = what;
+  crashed(exit: string): void {
+    this.#crash ??= exit.split(LAST_OUTPUT_SEPARATOR)[0];
   }
 
-  /** The losses that only the gateway knows of. The new process finds the values left behind. */
-  get lossTexts(): string[] {
-    return this.#all.flatMap((each) =>
-      'text' in each || !isLoss(each) || each.kind === 'left-behind' ? [] : sentencesOf(each),
-    );
-  }
-
-  /** Whether `takeLosses` has anything to do. */
-  get awaitsCell(): boolean {
-    return this.#accepted !== undefined || this.#all.some(isLoss);
-  }
-
-  /** Call when a cell of the user's has run, or a loss has stopped it. */
-  takeLosses(): KernelNotice[] {
-    const losses = this.#all.filter(isLoss);
-    this.#all = this.#all.filter((each) => !isLoss(each));
-    this.#accepted = undefined;
-    return losses;
+  /** Call when a cell has ended with a reply of the kernel's process. */
+  cellEnded(): void {
+    this.#crash = undefined;
   }
 
   /** Whether the kernel has hibernated since its last cell. */
@@ -120,9 +62,12 @@ export class PendingNotices {
   restarted(): void {
     this.#isEmptied = true;
     this.#hasSlept = false;
+    this.#crash = undefined;
+    this.lostVariables();
+  }
+
+  lostVariables(): void {
     this.#all = this.#all.filter(({ kind }) => kind !== 'reopened' && kind !== 'forked');
-    this.takeLosses();
-    this.forgetHeld();
   }
 
   has(kind: KernelNotice['kind']): boolean {
@@ -151,56 +96,15 @@ export class PendingNotices {
     this.add({ kind: 'stayed-awake', pin, host });
   }
 
-  /**
-   * Records the unsaved values that would be lost with this process. Ignores a later process while
-   * an earlier process's loss has not been reported.
-   */
-  heldBy(process: Process | undefined, lost: string): void {
-    if (process === undefined || (this.#holder && !isSame(this.#holder, process))) return;
-    const { member, announcedPid } = process;
-    this.#holder = lost === '' ? undefined : { ...this.#holder, member, announcedPid, lost };
-  }
-
-  /** Records why a process has died, for the notice about its unsaved values. */
-  processDied(process: Process, exit: string): void {
-    if (this.#holder && isSame(this.#holder, process)) this.#holder.exit ??= exit;
-  }
-
-  /** Call when the user has discarded the unsaved values, or another message reports the loss. */
-  forgetHeld(): void {
-    this.#holder = undefined;
-  }
-
-  /** Updates the notices about pins. `isLossTold`: the wake-up notice already lists lost values. */
-  cellStarts(process: Process | undefined, isLossTold: boolean): void {
+  cellStarts(): void {
     this.#isEmptied = false;
-    const holder = this.#holder;
-    if (holder !== undefined && process !== undefined && !isSame(holder, process)) {
-      this.forgetHeld();
-      for (const each of this.#all) if (each.kind === 'reopened') each.lacksUnsaved = true;
-      // A reopened kernel has new replicas, even on the same host.
-      const hasMoved = holder.member !== process.member && !this.has('reopened');
-      if (!isLossTold)
-        this.add({ kind: 'left-behind', lost: holder.lost, hasMoved, exit: holder.exit });
-    }
-    if (this.#hasSlept) this.#all = this.#all.filter(({ kind }) => kind !== 'stayed-awake');
+    if (this.#hasSlept) this.remove('stayed-awake');
   }
 
-  /** The notices for a cell that starts. Losses stay for its error, unless they are accepted. */
   take(): KernelNotice[] {
-    // The cell may start again, as when it asks for a GPU.
-    this.#accepted = this.accepted;
-    const all = this.#all;
-    const isAccepted = ({ kind }: KernelNotice): boolean =>
-      this.#accepted === 'all' || (this.#accepted === 'pins' && kind === 'left-behind');
-    this.#all = all.filter((each) => isLoss(each) && !isAccepted(each));
-    return all.filter((each) => !this.#all.includes(each));
+    return this.#all.splice(0);
   }
 }
-
-const ONLY_PYTHON = 'are lost, because only Python variables are saved: run its cells again.';
-const MAY_LACK = 'changes of the last cells may be missing.';
-const CELLS_NAMED = 8;
 
 /** Whether something is lost or wrong. Only such notices go to stderr, which clients show in red. */
 export function isWarning(notice: KernelNotice): boolean {
@@ -244,7 +148,7 @@ function sentencesOf(notice: Exclude<KernelNotice, { text: string }>): string {
       const back = notice.isByName
         ? 'this notebook has the kernel back that it, or an earlier notebook of its name, had before'
         : 'this notebook has the kernel back that it had before';
-      return `${back}, with its ${notice.lacksUnsaved ? 'saved ' : ''}variables. Restart the kernel to begin without them.`;
+      return `${back}, with its saved variables. Restart the kernel to begin without them.`;
     }
     case 'moved':
       return `this notebook has moved from ${notice.from}. Its kernel keeps its working directory until you restart it.`;
@@ -253,46 +157,14 @@ function sentencesOf(notice: Exclude<KernelNotice, { text: string }>): string {
         `${notice.host} is back, with variables that this kernel went on without. They are kept ` +
         `in a kernel of their own: to use them, copy this notebook to ${notice.notebook} and open that.`
       );
-    case 'site-ended': {
-      const fate = notice.isPython ? `are as they were last saved; ${MAY_LACK}` : ONLY_PYTHON;
-      return `the gateway and its hosts ended while this kernel was awake. Its variables ${fate}`;
-    }
     case 'process-died':
       return (
         `the process of this kernel had died (${notice.exit.split(LAST_OUTPUT_SEPARATOR)[0]}) and was restarted. ` +
         'Its variables are lost, since only Python variables can be restored: run its cells again.'
       );
-    case 'new-process':
-      return `this kernel had to leave its host, and has a new process on ${notice.host}. Its variables ${ONLY_PYTHON}`;
     case 'stayed-awake': {
       const when = notice.host ? `${notice.host} was short of memory` : 'it was idle';
       return `this kernel could not hibernate while ${when}. The cause: ${notice.pin}. Close or delete what you no longer need.`;
     }
-    case 'left-behind': {
-      const what = notice.hasMoved ? 'has moved to another host' : 'has a new process';
-      const cause = notice.exit
-        ? ` The cause: ${notice.exit.split(LAST_OUTPUT_SEPARATOR)[0]}.`
-        : '';
-      return `this kernel ${what}. ${notice.lost}${cause}`;
-    }
-    case 'older-save':
-      return `the newest copy of this kernel in ${notice.store} is damaged. Its variables come from an older copy; ${MAY_LACK}`;
-    case 'hosts-lost': {
-      const hosts = notice.isPerCell
-        ? 'the host that had this kernel is'
-        : 'all hosts that had this kernel are';
-      return `${hosts} lost. Its variables are ${remainsOf(notice)}`;
-    }
   }
-}
-
-function remainsOf({ store, lost }: HostsLost): string {
-  if (lost === 'unknown') return `as ${store} had them; ${MAY_LACK}`;
-  if (lost === 'all') {
-    const why = store === '' ? 'there is no store' : `${store} had nothing of it yet`;
-    return `lost too, since ${why}: run its cells again.`;
-  }
-  const some = lost.slice(-CELLS_NAMED).map((count) => `[${count}]`);
-  const more = lost.length > CELLS_NAMED ? ` and ${lost.length - CELLS_NAMED} before` : '';
-  return `as ${store} had them; what ${some.join(', ')}${more} did to them was not saved yet: run that again.`;
 }

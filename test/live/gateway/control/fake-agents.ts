@@ -60,6 +60,8 @@ export class FakeAgents {
   /** the cells of jobs that have run */
   readonly commands: { kernel: string; command: FakeCommand }[] = [];
   readonly requests: GatewayRequest[] = [];
+  /** What the latest cell was told of losses. A real host would stop the cell for them. */
+  lastLosses: StartEntry['losses'];
   /** names of pooled processes by host */
   readonly pooled = new Map<string, Set<string>>();
   controlPlane: ControlPlane | undefined;
@@ -627,6 +629,7 @@ export class FakeAgents {
     if (!applied.changed) return;
     // A user's restart does not wait for a silent host, and leaves nothing of the old kernel.
     if (['end', 'yield', 'reset'].includes(entry.type)) this.#cutRuns.delete(kernel);
+    if (entry.type === 'start') this.lastLosses = entry.losses;
     if (entry.type === 'start') this.#run(kernel, group, entry);
     if (entry.type === 'reset') this.#reset(kernel, group);
     if (entry.type === 'abort' && group.run?.start.cell === entry.cell) group.run = undefined;

@@ -248,31 +248,6 @@ scenario("a rented machine's idle hour ends only kernels that lose nothing", {},
   assert.is(asleep(), '1000000');
 });
 
-scenario('the first cell in a new process names what the old one had', {}, async () => {
-  const { id, kernel, run, notify } = await notebook(0, SOCKET);
-  const replace = (pid: number): void => {
-    const ready = { t: 'replica-ready' as const, kernel: id, member: kernel.executor, pid };
-    kit.controlPlane.notice('h1', ready, []);
-    notify({});
-  };
-  assert.not.match(await run(), 'NotebookOS');
-  replace(7);
-  assert.match(await run(), 'has a new process. Lost with the old process: s: socket.');
-  notify(SOCKET);
-  notify(caveat('opaque'));
-  replace(8);
-  assert.not.match(await run(), 'NotebookOS');
-  notify({ pinned: ['the import of setup writes to a.log'], pinKinds: ['import'] });
-  replace(9);
-  assert.not.match(await run(), 'NotebookOS');
-  notify({ pinned: ['n: SyntaxError'], pinKinds: ['unverified'] });
-  replace(10);
-  assert.match(
-    await run(),
-    'new process. The saved state had failed verification: n: SyntaxError.',
-  );
-});
-
 scenario('a kernel with a caveat does not move by choice', { hosts: 3, config: {} }, async () => {
   const { kernel, run, notify } = await notebook(0, caveat('graph'));
   const first = kernel.executor;

@@ -62,18 +62,15 @@ test('recovery from an older stored copy loses the running cell, and names unsav
   await client.reply(client.run('print 1'));
   const running = client.run('hang');
   await until(() => live.running !== undefined, 'it runs');
-  const behind = client.run('print 2', {}, { stop_on_error: false });
   await loseHost(live);
   await kit.controlPlane.recover.fromStore(live);
   const reply = await client.reply(running);
   assert.equal([reply['status'], reply['ename']], ['error', 'ExecutorLost']);
-  await client.reply(behind).catch(() => undefined);
-  const last = client.run('print 1');
-  assert.is((await client.reply(last))['status'], 'ok');
-  const said = [behind, last].map((id) => client.text(id)).join('');
-  // The fake agents run every cell, so the gateway itself names the loss at the cell's end.
-  assert.match(said, /^NotebookOS: all hosts that had this kernel are lost/m);
-  assert.match(said, /what \[2\] did to them was not saved yet/);
+  await client.reply(client.run('print 1'));
+  const { lost = [], event } = kit.agents.lastLosses!;
+  assert.equal([event, lost.map(({ subject }) => subject)], ['host-lost', ['cell [2]']]);
+  await client.reply(client.run('print 1'));
+  assert.is(kit.agents.lastLosses, undefined);
 });
 
 test('a store that does not answer: cells are told, and run once it does', async () => {

@@ -173,7 +173,9 @@ scenario(
     assert.ok(processes(kit, id).every((each) => each === 'resting'));
     const cell = client.run('print 1', { cellId: 'x' });
     assert.is((await client.reply(cell))['status'], 'ok');
-    assert.match(JSON.stringify(client.received), /Lost in hibernation: f: an open file/);
+    assert.match(JSON.stringify(client.received), 'with its saved variables');
+    const { accepted, event } = kit.agents.lastLosses!;
+    assert.equal([accepted, event], ['pins', 'hibernation']);
     assert.is(kernel.life.sleep, 'when-idle');
   },
 );
@@ -224,7 +226,7 @@ scenario('after hibernatePinnedAfterMin a kernel sleeps whatever it holds', asyn
 });
 
 scenario(
-  'a kernel with an autograd graph hibernates only when forced, and says what is gone',
+  'a leftover that is in use refuses the hibernation that somebody else asks for',
   async () => {
     kit = startKit();
     const id = await create(kit);
@@ -234,15 +236,10 @@ scenario(
     await until(() => kernel.cells.size === 0, 'it is idle');
     const unreplicated = [{ name: 'y', reason: 'graph' }];
     Object.assign(kernel.report, { unreplicated, pinned: ['y: graph'], pinKinds: ['graph'] });
-    assert.throws(() => kit.controlPlane.lifecycle.hibernate(kernel, false), /y: graph/);
-    await kit.controlPlane.lifecycle.hibernate(kernel, true);
+    assert.throws(() => kit.controlPlane.lifecycle.hibernate(kernel, false, false), /y: graph/);
+    await kit.controlPlane.lifecycle.hibernate(kernel, true, false);
     await asleep(id);
     assert.is.not(kernel.saving.state, 'pinned');
-    await client.reply(client.run('print 1', { cellId: 'x' }));
-    assert.match(
-      JSON.stringify(client.received),
-      'variables. Restored without their autograd graph: y.',
-    );
   },
 );
 

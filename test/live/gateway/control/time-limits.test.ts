@@ -118,18 +118,17 @@ for (const [when, end] of Object.entries(ENDINGS))
   test(`a kernel of another language is pinned, and tells of its loss when ${when}`, async () => {
     const bash = await create(kit, {}, 'bash');
     const other = new Client('b').attach(kit.controlPlane, bash);
-    const printed = async (): Promise<string> => {
-      const cell = other.run('print 1');
-      assert.is((await other.reply(cell))['status'], 'ok');
-      return other.text(cell);
+    const lost = async (): Promise<string> => {
+      assert.is((await other.reply(other.run('print 1')))['status'], 'ok');
+      return kit.agents.lastLosses?.texts.join() ?? '';
     };
-    assert.not.match(await printed(), 'lost');
+    assert.is(await lost(), '');
     assert.ok(
       kit.controlPlane.loop.core.state.sessions[kit.controlPlane.table.get(bash)!.session]!.pinned,
     );
     await end();
-    assert.match(await printed(), 'new process on h2. Its variables are lost');
-    assert.not.match(await printed(), 'lost');
+    assert.match(await lost(), 'has a new process. Its variables are lost');
+    assert.is(await lost(), '');
   });
 
 test.run();

@@ -9,8 +9,9 @@ import {
   unsavedCellsText,
   unsavedStateText,
   variablesWithAutograd,
+  withoutLeftovers,
 } from '../../../../live/protocol/log/reasons-to-keep-process.ts';
-import { hibernationLossSentences } from '../../../../live/protocol/log/state-loss-texts.ts';
+
 import type { SavedStateReport } from '../../../../live/protocol/wire/messages.ts';
 
 const GRAPH = 'graph of a tensor: backward() works only in the process that computed it';
@@ -39,7 +40,7 @@ test('caveats do not pin a kernel, but raise its keep level', () => {
     unreplicated: [{ name: 'loss', reason: 'graph' }],
   };
   assert.equal([unsavedStateText(state), isPinned(state), maxPinKeepLevel(state)], ['', false, 2]);
-  assert.equal(caveatsOf(state), ['model.py has changed', 'loss: graph', 'mol: untested']);
+  assert.equal(caveatsOf(state), ['model.py has changed', 'mol: untested', 'loss: graph']);
   const levelOf = (kind: string) => maxPinKeepLevel({ pinned: ['x'], pinKinds: [kind] });
   assert.equal(['lag', 'graph', 'opaque'].map(levelOf), [0, 1, 1]);
   const writes = { pinned: ['db writes at its import'], pinKinds: ['import'], unreplicated: [] };
@@ -83,13 +84,23 @@ test('only verified variables count as saved, and the worst state wins', () => {
   assert.is(pinnedBy('unverified', 'unrecorded'), 'not-saved');
 });
 
-test('a module that waits for its import is not called lost in hibernation', () => {
-  const state = {
-    pinned: ['the import of tracking writes to run.log', 'a thread runs'],
-    pinKinds: ['import', 'activity'],
-    unreplicated: [],
-  };
-  assert.equal(hibernationLossSentences(state), ['Lost in hibernation: a thread runs.']);
+test('a known cause is shown before a pending verification', () => {
+  const report = { pinned: ['loss: graph'], pinKinds: ['graph'], unreplicated: [], stateBytes: 1 };
+  assert.equal(savingStatus('python', { ...report, verification: 'pending' }), {
+    state: 'caveats',
+    reason: 'loss: graph',
+  });
+});
+
+test('leftovers go with their variables, and other pins stay', () => {
+  const names = ['loss', 'batches', 'sock'];
+  const state = withoutLeftovers({
+    pinned: names,
+    pinKinds: ['graph', 'loader', 'value'],
+    pinVariables: names,
+    unreplicated: names.map((name) => ({ name, reason: '' })),
+  });
+  assert.equal([state.pinned, state.unreplicated], [['sock'], [{ name: 'sock', reason: '' }]]);
 });
 
 test.run();

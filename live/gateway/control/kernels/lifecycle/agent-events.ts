@@ -44,7 +44,8 @@ export function handleReplicaNotice(context: LifecycleContext, notice: ReplicaNo
       handleHostStartFailure(context, replica, notice.message);
       break;
     case 'process-died':
-      kernel.notices.processDied(replica, notice.exit);
+      if (replica.member === kernel.executor && kernel.meta.language === 'python')
+        kernel.notices.crashed(notice.exit);
       handleProcessDeath(context, replica);
       if (hasVariablesOnlyInProcess(kernel)) stateDied(context, notice.exit);
       break;

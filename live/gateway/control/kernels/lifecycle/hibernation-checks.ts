@@ -1,6 +1,6 @@
 import type { LiveKernel } from '../kernel.ts';
-import type { KernelNotice } from '../pending-notices.ts';
 import type { LifecycleView } from './context.ts';
+import { type NewLoss, ONLY_PYTHON_LOSS } from './untold-losses.ts';
 
 /** Whether ending the kernel's processes could lose state, because no complete log has it. */
 export function cannotHibernate(kernel: LiveKernel): boolean {
@@ -16,15 +16,11 @@ export function hasVariablesOnlyInProcess({ meta, isPerCell }: LiveKernel): bool
   return meta.language !== 'python' && !isPerCell;
 }
 
-/** The notice that a non-Python kernel lost its variables by moving to `host`, if it had any. */
-export function variablesLostOnMoveNotice(
-  kernel: LiveKernel,
-  host: string,
-): KernelNotice | undefined {
+/** What a non-Python kernel loses by moving to another host, if it has variables. */
+export function lossOfMove(kernel: LiveKernel): NewLoss | undefined {
   const { executed, count } = kernel.cellQueue;
-  return hasVariablesOnlyInProcess(kernel) && executed > 0 && count > 0
-    ? { kind: 'new-process', host }
-    : undefined;
+  const hasVariables = hasVariablesOnlyInProcess(kernel) && executed > 0 && count > 0;
+  return hasVariables ? ONLY_PYTHON_LOSS : undefined;
 }
 
 /** Why the kernel cannot hibernate now, as text for the user; '' if it can. */

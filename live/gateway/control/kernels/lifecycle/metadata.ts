@@ -5,6 +5,7 @@ import {
 } from '../../../../protocol/log/entries.ts';
 import type { LifecycleContext } from './context.ts';
 import { isListedAsArchived } from './hibernation-checks.ts';
+import { type NewLoss, untoldWith } from './untold-losses.ts';
 
 /** Changes the kernel's metadata. `settle` then proposes the change to the log. */
 export function updateMetadata(
@@ -17,6 +18,13 @@ export function updateMetadata(
   life.isAnnotatedHere = true;
   life.annotation = life.annotation.startsWith('proposed') ? 'proposed-and-due' : 'due';
   if (isListedAsArchived(kernel)) effects.push({ kind: 'update-list' });
+}
+
+/** Keeps a loss for the kernel's next cell. Either way, that ends a loss that was only assumed. */
+export function recordLoss(context: LifecycleContext, loss: NewLoss | undefined): void {
+  const { kernel, dateMs } = context;
+  if (loss !== undefined) kernel.notices.lostVariables();
+  if (!kernel.isJob) updateMetadata(context, { untold: untoldWith(kernel.meta, loss, dateMs) });
 }
 
 /**

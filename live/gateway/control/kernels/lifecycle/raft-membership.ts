@@ -2,7 +2,8 @@ import type { LiveKernel } from '../kernel.ts';
 import type { PendingMemberChange, ReplicaRecord } from '../lifecycle-state.ts';
 import { type LifecycleContext, notifyScheduler, requestFromHost } from './context.ts';
 import type { LifecycleEventOf } from './events.ts';
-import { variablesLostOnMoveNotice } from './hibernation-checks.ts';
+import { lossOfMove } from './hibernation-checks.ts';
+import { recordLoss } from './metadata.ts';
 import { awaitsThirdVoter } from './replica-count.ts';
 import {
   discardReplica,
@@ -220,7 +221,8 @@ export function reportMigrationTargetJoined(context: LifecycleContext): void {
       queueReplicaRemoval(context, replica);
       continue;
     }
-    context.kernel.notices.replace(variablesLostOnMoveNotice(context.kernel, replica.host));
+    const loss = lossOfMove(context.kernel);
+    if (loss !== undefined) recordLoss(context, loss);
     const migrationMs = context.coreMs - catchUp.at;
     notifyScheduler(context, { kind: 'replica-joined', container, migrationMs, stateReadMs: 0 });
     removeSurplusReplicas(context);

@@ -4,12 +4,11 @@ import type { RestoreAnswer } from '../../../../protocol/wire/messages.ts';
 import { hasExecutionCount } from '../execute-request.ts';
 import type { LiveKernel } from '../kernel.ts';
 import type { PendingReplicaStart, PendingRestore, ReplicaRecord } from '../lifecycle-state.ts';
-import type { KernelNotice } from '../pending-notices.ts';
 import { type LifecycleContext, requestFromHost } from './context.ts';
 import type { LifecycleEventOf } from './events.ts';
-import { variablesLostOnMoveNotice } from './hibernation-checks.ts';
+import { lossOfMove } from './hibernation-checks.ts';
 import { hasStateToKeep, isStoreCurrent } from './host-outage.ts';
-import { updateMetadata } from './metadata.ts';
+import { recordLoss, updateMetadata } from './metadata.ts';
 import {
   addNewReplica,
   evictReplicas,
@@ -20,6 +19,7 @@ import {
   syncCountersFromReport,
 } from './replica-records.ts';
 import { handleStateReport } from './saved-state-verification.ts';
+import { lossOfCells, type NewLoss, withAssumedLoss } from './untold-losses.ts';
 
 /**
  * Restore: a kernel begins a new log on one host, from its copy in the store. The old replicas stay
@@ -89,9 +89,11 @@ export function requestRestoreFromStore(context: LifecycleContext): void {
     kernel.hasOneLog && hasStateToKeep(kernel)
       ? otherReplicas(context, replica).find(isLeft)
       : undefined;
+  const isWhole = empty || isStored || left !== undefined;
+  log.isLossAssumed = !isWhole && hasStateToKeep(kernel);
   const request = {
     t: 'restore-replica' as const,
-    meta: kernel.meta,
+    meta: log.isLossAssumed ? withAssumedLoss(kernel.meta) : kernel.meta,
     member: replica.member,
     beyond: Math.max(kernel.cellQueue.appliedIndex, kernel.cellQueue.heardIndex),
     after: Math.max(kernel.life.resetAt, left?.position?.storedIndex ?? 0),
@@ -146,7 +148,7 @@ export function advanceRestore(
 
 function restored(
   context: LifecycleContext,
-  { replica }: PendingRestore,
+  { replica, isLossAssumed }: PendingRestore,
   answer: RestoreAnswer,
 ): void {
   const { kernel, effects } = context;
@@ -170,10 +172,9 @@ function restored(
   life.log = { kind: 'on-hosts' };
   replica.joined = true;
   replica.position = { ...report };
-  if (!life.beginsEmpty && !kernel.restarting)
-    kernel.notices.replace(
-      variablesLostOnMoveNotice(kernel, replica.host) ?? lossNotice(kernel, answer),
-    );
+  const isKept = !life.beginsEmpty && !kernel.restarting;
+  const loss = isKept ? (lossOfMove(kernel) ?? lossOfRestore(kernel, answer)) : undefined;
+  if (loss !== undefined || isLossAssumed) recordLoss(context, loss);
   life.beginsEmpty = false;
   life.isUnreported = false;
   const { unreplicated, stateBytes } = kernel.report;
@@ -195,10 +196,9 @@ function restored(
 }
 
 /** What the kernel has lost by continuing from the store's copy, if anything. */
-function lossNotice(kernel: LiveKernel, answer: RestoreAnswer): KernelNotice | undefined {
+function lossOfRestore(kernel: LiveKernel, answer: RestoreAnswer): NewLoss | undefined {
   const { index, store, isFallback } = answer;
-  if (isFallback) return { kind: 'older-save', store };
-  const { isPerCell } = kernel;
+  if (isFallback) return { cause: 'last cells', detail: `the newest copy in ${store} is damaged` };
   const { resetAt } = kernel.life;
   const { executed } = kernel.cellQueue;
   const saved = Math.max(index, kernel.cellQueue.savedIndex);
@@ -207,9 +207,13 @@ function lossNotice(kernel: LiveKernel, answer: RestoreAnswer): KernelNotice | u
     .filter(({ decidedAt, submit }) => decidedAt > saved && hasExecutionCount(submit))
     .map(({ count }) => count)
     .sort((a, b) => a - b);
-  const about = { kind: 'hosts-lost', isPerCell, store } as const;
+  const event = 'host-lost';
   const wasEmpty = executed === 0 || (resetAt > 0 && lost.length === 0);
-  if (index === -1) return wasEmpty ? undefined : { ...about, lost: 'all' };
-  if (kernel.life.isUnreported) return { ...about, lost: 'unknown' };
-  return lost.length === 0 ? undefined : { ...about, lost };
+  if (index === -1) {
+    const detail = store === '' ? 'there is no store' : `${store} had no copy of them yet`;
+    return wasEmpty ? undefined : { cause: 'everything', detail, event };
+  }
+  if (kernel.life.isUnreported)
+    return { cause: 'last cells', detail: `the variables are as ${store} had them`, event };
+  return lost.length === 0 ? undefined : lossOfCells(lost);
 }

@@ -1,6 +1,5 @@
 import type { SchedulerState } from '../../../../../core/state/state.ts';
 import { isPinned, wouldMoveLoseState } from '../../../../protocol/log/reasons-to-keep-process.ts';
-import { lostWithProcessText } from '../../../../protocol/log/state-loss-texts.ts';
 import type { SavedStateReport } from '../../../../protocol/wire/messages.ts';
 import type { UntimedEvent } from '../../scheduler-loop.ts';
 import type { LiveKernel } from '../kernel.ts';
@@ -19,7 +18,6 @@ export function handleStateReport(context: LifecycleContext, report: SavedStateR
   const { kernel } = context;
   const before = JSON.stringify(keepProcessEventOf(kernel));
   kernel.life.report = report;
-  kernel.notices.heldBy(kernel.members.get(kernel.executor), lostWithProcessText(report));
   if (JSON.stringify(keepProcessEventOf(kernel)) !== before)
     notifyScheduler(context, keepProcessEventOf(kernel));
 }
@@ -30,10 +28,10 @@ export function handleStateReport(context: LifecycleContext, report: SavedStateR
  */
 export function keepProcessEventOf(kernel: LiveKernel): UntimedEvent {
   const { session } = kernel;
-  const { verification, hasUntested } = kernel.report;
+  const { verification, hasUntested, hasIdleLeftovers } = kernel.report;
   const isLossy = wouldLoseInMove(kernel);
   const pinned = isLossy || isPinned(kernel.report);
-  const wish = isLossy ? 'tied' : hasUntested ? 'preferred' : undefined;
+  const wish = isLossy ? 'tied' : hasUntested || hasIdleLeftovers ? 'preferred' : undefined;
   const stays = verification === 'failed' ? 'required' : wish;
   return { kind: 'session-pinned', session, pinned, ...(stays && { stays }) };
 }

@@ -100,6 +100,7 @@ const HANDLERS: {
   },
   'restart-asked': (context, { keeps }) => {
     const { kernel } = context;
+    if (Object.keys(kernel.meta.untold ?? {}).length > 0) updateMetadata(context, { untold: {} });
     beginKernelRestart(context, keeps);
     if (kernel.restarting) needed(context);
     // Evict the replicas, so that no host can bring the old variables back.

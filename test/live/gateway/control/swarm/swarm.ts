@@ -925,7 +925,10 @@ export class Swarm {
       // A store that forgets takes the named states of an archived kernel with it.
       if (state.until <= Date.now() || this.#happened.has('store forgets')) continue;
       const kept = history.named.find(({ label }) => label.name === shutdownStateName(state));
-      const table = kept ? history.tableOf(kept) : new Map();
+      // If no majority took the shutdown or the reopening, the kernel still has the variables.
+      const isUndone = !kept && this.#kernelOf(notebook).meta.shutdownState === undefined;
+      if (isUndone) for (const name of variables) notebook.removed.delete(name);
+      const table = kept ? history.tableOf(kept) : isUndone ? units : new Map();
       const lost = variables.filter((name) => !table.has(name));
       assert.equal(lost, [], `kernel ${kernel} has lost variables of shutdown ${state.number}`);
     }
