@@ -20,13 +20,21 @@ export class GatewayResponseError extends NbosError {
  * @returns the parsed response, or undefined if it is empty
  * @throws NbosError with a message for the user
  */
-export async function requestGateway<T>(path: string, method = 'GET', body?: unknown): Promise<T> {
+export async function requestGateway<T>(
+  path: string,
+  method = 'GET',
+  body?: unknown,
+  headers: Readonly<Record<string, string>> = {},
+): Promise<T> {
   const asked = fetch(path, {
     method,
     signal: AbortSignal.timeout(LIMIT_MS),
     ...(body === undefined
       ? {}
-      : { headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) }),
+      : {
+          headers: { ...headers, 'content-type': 'application/json' },
+          body: JSON.stringify(body),
+        }),
   });
   const response = await asked.catch(() => undefined);
   const text = await response?.text().catch(() => undefined);

@@ -1,7 +1,9 @@
 import { signal } from '@preact/signals';
 import { isNotebookStalled } from '../core/status/notebook-state.ts';
 import type { MigrateAnswer } from '../live/protocol/api/admin-types.ts';
+import { hibernationStepText, RESPOND_ASYNC } from '../live/protocol/api/hibernation-progress.ts';
 import { Dialog } from './dialog.tsx';
+import { waitTimeText } from './display-text.ts';
 import { requestGateway } from './gateway-request.ts';
 import type { NotebookRow } from './host-and-notebook-rows.ts';
 import { shownDashboardView } from './model/signals.ts';
@@ -17,8 +19,8 @@ interface Action {
   /** why the action is unavailable now; '' if it is available */
   readonly whyNot: (row: NotebookRow) => string;
   readonly doing: string;
-  /** Performs the action, and resolves with a success message. */
-  readonly run: (id: string, target: string) => Promise<string>;
+  /** Performs the action. Resolves with a success message, unless the status has the outcome. */
+  readonly run: (id: string, target: string) => Promise<string | undefined>;
 }
 
 const kernel = (id: string): string => `api/kernels/${encodeURIComponent(id)}`;
@@ -82,10 +84,8 @@ const ACTIONS = {
     losesHeld: true,
     whyNot: (row) => row.kernel?.noSleep ?? '',
     doing: 'Hibernating …',
-    run: async (id) => {
-      await requestGateway(`${own(id)}/sleep`, 'POST', { force: true });
-      return 'Kernel hibernated.';
-    },
+    run: async (id) =>
+      void (await requestGateway(`${own(id)}/sleep`, 'POST', { force: true }, RESPOND_ASYNC)),
   },
   end: {
     title: 'Shut down',
@@ -112,9 +112,10 @@ export interface UserAction {
   readonly at: number;
   readonly id: string;
   readonly name: string;
+  /** '' if the gateway's status has the outcome */
   readonly text: string;
   readonly state: 'doing' | 'done' | 'failed';
-  /** the gateway records it as an intervention, which has its own line under Activity */
+  /** the gateway records it, so it has its own line under Activity */
   readonly isRecorded: boolean;
 }
 
@@ -129,10 +130,18 @@ async function act(name: Name, row: NotebookRow, target: string): Promise<void> 
   const { doing, run, title } = ACTIONS[name];
   const { id, name: notebook } = row;
   const number = (userActions.value[0]?.number ?? 0) + 1;
-  const notify = (state: UserAction['state'], text: string): void => {
+  const notify = (state: UserAction['state'], text: string | undefined): void => {
     const others = userActions.value.filter((deed) => deed.number !== number);
     const isRecorded = state !== 'failed' && name !== 'move' && isOthers(row);
-    const deed = { number, at: Date.now(), id, name: notebook, text, state, isRecorded };
+    const deed = {
+      number,
+      at: Date.now(),
+      id,
+      name: notebook,
+      text: text ?? '',
+      state,
+      isRecorded: isRecorded || text === undefined,
+    };
     userActions.value = [deed, ...others].slice(0, MAX_DEEDS);
   };
   notify('doing', doing);
@@ -144,12 +153,32 @@ async function act(name: Name, row: NotebookRow, target: string): Promise<void> 
   }
 }
 
-/** The result of the user's last action on a notebook. */
-export function LastActionResult({ id }: { id: string }) {
-  const last = userActions.value.find((each) => each.id === id);
+/** The progress or outcome of a request to hibernate, while the notebook's state agrees with it. */
+function hibernationResult({
+  kernel,
+  state,
+}: NotebookRow): Pick<UserAction, 'state' | 'text'> | undefined {
+  if (kernel?.hibernation === undefined) return undefined;
+  const { by, elapsedMs, refusal } = kernel.hibernation;
+  const step = hibernationStepText(kernel.hibernation);
+  const time = waitTimeText(Math.ceil(elapsedMs / 1_000) * 1_000);
+  if (step !== undefined)
+    return { state: 'doing', text: `Hibernating for ${time}, as ${by} asked: ${step} …` };
+  if (state.is === 'hibernated')
+    return refusal ? undefined : { state: 'done', text: `Hibernated by ${by}.` };
+  return (
+    refusal && { state: 'failed', text: `Hibernate failed: ${refusal.message}. ${refusal.hint}` }
+  );
+}
+
+/** The result of the user's last action on a notebook, or of anybody's request to hibernate it. */
+export function LastActionResult({ row }: { row: NotebookRow }) {
+  const last = userActions.value.find((each) => each.id === row.id);
   const isOld = last?.state === 'done' && Date.now() - last.at > TOLD_MS;
+  const hibernation = hibernationResult(row);
+  const isOwnShown = last?.text && !isOld && hibernation?.state !== 'doing';
   // Hide the action's result while a past moment is shown: it would contradict the state shown.
-  const deed = isOld || shownDashboardView.value?.isPast ? undefined : last;
+  const deed = shownDashboardView.value?.isPast ? undefined : isOwnShown ? last : hibernation;
   return (
     <small role="status" class={deed === undefined ? 'hidden' : `outcome ${deed.state}`}>
       {deed?.text}

@@ -50,7 +50,7 @@ export function NotebookDetails({ row, cells }: { row: NotebookRow; cells: reado
       </p>
       {row.why && <p>{row.why[0]!.toUpperCase() + row.why.slice(1)}</p>}
       {isLive && <KernelActionButtons row={row} />}
-      <LastActionResult id={id} />
+      <LastActionResult row={row} />
       {row.state.is !== 'closed' && <Facts row={row} />}
       {held.length > 0 && (
         <details class="held">

@@ -108,7 +108,7 @@ function Row(row: NotebookRow) {
           {name}
         </button>
         {mark !== '' && <small>{mark}</small>}
-        <LastActionResult id={id} />
+        <LastActionResult row={row} />
       </td>
       <td class="in-user">{user}</td>
       <td class="in-state">

@@ -1,4 +1,5 @@
 import { isAbsolute, normalize } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
 import { NbosError } from '../../core/errors.ts';
 import type {
   CellRecord,
@@ -20,6 +21,7 @@ import type {
   TokenRecord,
   UserUsage,
 } from '../protocol/api/admin-types.ts';
+import { hibernationStepText, RESPOND_ASYNC } from '../protocol/api/hibernation-progress.ts';
 import { withoutVsCodeIds } from '../protocol/api/vscode-session-path.ts';
 import { MAX_MIGRATION_TIMEOUT_MS } from '../protocol/limit-definitions.ts';
 import type { ForkAnswer, ForkRequest } from '../protocol/wire/fork.ts';
@@ -35,10 +37,14 @@ import type { GatewayAddress } from './running-systems.ts';
 const ANSWER_MS = 20_000;
 const MIGRATION_MS = MAX_MIGRATION_TIMEOUT_MS + 5_000;
 const JOURNAL_MS = 300_000;
+const POLL_MS = 250;
+/** A hibernation that is quicker than this shows no progress. */
+const QUIET_MS = 2_000;
 
 interface Wanted {
   method?: string;
   body?: unknown;
+  headers?: Readonly<Record<string, string>>;
   timeoutMs?: number;
   signal?: AbortSignal | undefined;
 }
@@ -110,9 +116,29 @@ export class AdminClient {
     return this.json(`/nbos/kernels/${kernel}/migrate`, wanted);
   }
 
-  async sleep(kernel: string, body: HibernateRequest): Promise<void> {
-    const wanted = { method: 'POST', body, timeoutMs: MIGRATION_MS };
-    await this.send(`/nbos/kernels/${kernel}/sleep`, wanted);
+  /** Resolves once the kernel has hibernated. `notify` gets each step that takes a while. */
+  async sleep(
+    kernel: string,
+    body: HibernateRequest,
+    notify?: (step: string) => void,
+  ): Promise<void> {
+    const wanted = { method: 'POST', body, headers: RESPOND_ASYNC, timeoutMs: MIGRATION_MS };
+    // A gateway of 0.9.0 answers only at the end, and without a body.
+    if ((await this.send(`/nbos/kernels/${kernel}/sleep`, wanted)) === '') return;
+    for (let told = ''; ; await delay(POLL_MS)) {
+      const { hibernation } = (await this.status()).kernels.find(({ id }) => id === kernel) ?? {};
+      if (hibernation === undefined)
+        throw new NbosError(
+          'change-refused',
+          `kernel ${kernel} was shut down while it hibernated, or the gateway has restarted`,
+          '`nbos kernels` shows its state.',
+        );
+      const { refusal, elapsedMs } = hibernation;
+      if (refusal !== undefined) throw new NbosError(refusal.code, refusal.message, refusal.hint);
+      const step = hibernationStepText(hibernation);
+      if (step === undefined) return;
+      if (step !== told && elapsedMs >= QUIET_MS) notify?.((told = step));
+    }
   }
 
   async shutDown(kernel: string, deletesVariables: boolean): Promise<void> {
@@ -255,7 +281,7 @@ export class AdminClient {
   async send(path: string, wanted: Wanted = {}, others = this.#urls.length - 1): Promise<string> {
     const limit = AbortSignal.timeout(wanted.timeoutMs ?? ANSWER_MS);
     const signal = wanted.signal === undefined ? limit : AbortSignal.any([limit, wanted.signal]);
-    const headers: Record<string, string> = {};
+    const headers = { ...wanted.headers };
     if (wanted.body !== undefined) headers['content-type'] = 'application/json';
     let answer: Response;
     let text: string;

@@ -50,6 +50,7 @@ import type { LiveHost } from './control/hosts/host-registry.ts';
 import { kernelDependsOnHost, shortageNotice } from './control/hosts/host-shortage.ts';
 import { schedulingStatusText } from './control/hosts/scheduling-status.ts';
 import { driverProblem, hostStatus } from './control/hosts/status.ts';
+import { requestedHibernationOf } from './control/kernel-actions/hibernation-requests.ts';
 import { type GatewayCell, isUnstarted } from './control/kernels/cell.ts';
 import { cellSourceOf } from './control/kernels/execute-request.ts';
 import { type LiveKernel, replicaId } from './control/kernels/kernel.ts';
@@ -199,6 +200,7 @@ export class GatewayAdmin {
     const isLost = kernel.lacksMajority((host) => this.#options.controlPlane.hosts.isUp(host));
     const { dynamicRequests } = this.#options.controlPlane.loop.core.state.policy;
     const noSleep = whyNotHibernate(kernel);
+    const hibernation = requestedHibernationOf(kernel);
     const { keepDeletedDays } = this.#options.limits;
     return {
       id: kernel.id,
@@ -227,6 +229,7 @@ export class GatewayAdmin {
       gpus: (dynamicRequests ? defaultCellResources(meta) : meta.need).gpuMillis / 1000,
       idleMs: kernel.cells.size > 0 ? 0 : Math.max(0, Date.now() - kernel.activity.lastActivityMs),
       ...(kernel.isHibernatedOrArchived && kernel.life.slept && { slept: kernel.life.slept }),
+      ...(hibernation && { hibernation }),
       ...(noSleep === '' ? {} : { noSleep }),
       ...(keepDeletedDays > 0 && isWorthRetaining(kernel) ? { keptDays: keepDeletedDays } : {}),
       devices: [...(kernel.running?.devices ?? [])],
@@ -340,8 +343,9 @@ export class GatewayAdmin {
     return this.#moved(kernel, from, index);
   }
 
-  async sleep(id: string, { force = false }: HibernateRequest, by?: User): Promise<void> {
-    await this.#options.controlPlane.kernels.hibernate(this.#known(id), force, by);
+  /** Throws at once if the request is not accepted. The promise has the outcome. */
+  sleep(id: string, { force = false }: HibernateRequest, by: User): Promise<void> {
+    return this.#options.controlPlane.kernels.hibernate(this.#known(id), force, by);
   }
 
   fork(id: string, user: User, request: ForkRequest): Promise<ForkAnswer> {

@@ -25,6 +25,11 @@ export const HOST_SILENCE_BOUNDS: Bounds = { min: 500 };
 export const HOST_ANSWER_TIMEOUT_MS = 10_000;
 /** Upper bound of the migration timeout `moveMs`: Node's `fetch` gives up after five minutes. */
 export const MAX_MIGRATION_TIMEOUT_MS = 290_000;
+/**
+ * How long the gateway waits for a connected host to save a kernel's variables and end its process.
+ * Only a last resort: the agent limits each step, by the size of the variables.
+ */
+export const MAX_LAST_SAVE_MS = 12 * 3_600_000;
 /** Assumed throughput of a slow disk or network. Timeouts grow with data size at this rate. */
 export const SLOW_BYTES_PER_MS = 10_000;
 

@@ -177,7 +177,8 @@ class Indicator {
       kernel &&
       (await sendNotebookRequest(kernel, request, KERNEL_CHANGE_TIMEOUT_MS).catch(() => undefined));
     if (reply?.status === 'ok') this.#show(reply);
-    else
+    // A save may outlast the request, and the button shows its progress.
+    else if (reply !== undefined || this.#status?.notebookState.is !== 'saving')
       await this.#lab.showErrorMessage(
         'NotebookOS',
         reply?.evalue ?? 'The kernel did not respond.',

@@ -18,6 +18,7 @@ import { inboxFullResponse } from '../../protocol/jupyter/inbox-limits.ts';
 import { parseObject, readField } from '../../protocol/jupyter/json-fields.ts';
 import type { JupyterMessage } from '../../protocol/jupyter/message.ts';
 import { buildStreamNote } from '../../protocol/jupyter/user-notes.ts';
+import { MAX_LAST_SAVE_MS, SLOW_BYTES_PER_MS } from '../../protocol/limit-definitions.ts';
 import type { Delta, StateUnit } from '../../protocol/log/entries.ts';
 import { mergeDeltas } from '../../protocol/log/state-delta.ts';
 import { isBetweenCellGpuRequest } from '../../protocol/wire/between-cell-gpu.ts';
@@ -609,8 +610,11 @@ export class ProcessRuntime implements KernelRuntime {
   }
 
   #askAboutState(kernel: JupyterProcess, what: string, content: object) {
+    // A forced hibernation ends the process after this timeout, so a large save gets more time.
+    const mb = (kernel.memoryMb() ?? 0) + this.#cuda.facts.usedMb;
+    const ms = this.#limits.loadMs + Math.min(MAX_LAST_SAVE_MS, (mb * 2 ** 20) / SLOW_BYTES_PER_MS);
     return this.#cuda.unlessBlocked(() =>
-      kernel.ask('shell', `nbos_${what}_request`, content, this.#limits.loadMs),
+      kernel.ask('shell', `nbos_${what}_request`, content, Math.round(ms)),
     );
   }
 

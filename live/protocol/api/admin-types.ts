@@ -1,3 +1,4 @@
+import type { ErrorCode } from '../../../core/errors.ts';
 import type { IdleGpuState } from '../../../core/state/idle-gpu-state.ts';
 import type { CellOrJobOutcome } from '../../../core/status/cell-or-job-outcome.ts';
 import type { NotebookState, StateCounts } from '../../../core/status/notebook-state.ts';
@@ -169,6 +170,8 @@ export interface KernelStatus {
   noSleep?: string;
   /** why the kernel has hibernated; omitted if it is awake, or an earlier gateway hibernated it */
   slept?: HibernationReason;
+  /** the latest request to hibernate, until ten minutes after it has ended */
+  hibernation?: RequestedHibernation;
   /** device numbers of the GPUs that the running cell holds on its host */
   devices: number[];
   /** waiting and running cells, oldest first */
@@ -196,6 +199,17 @@ export interface HibernationReason {
   readonly cause: 'memory' | 'idle' | 'asked' | 'closed';
   /** for people, such as "h1 was short of memory" */
   readonly reason: string;
+}
+
+/** How far a user's request to hibernate a kernel has come. */
+export interface RequestedHibernation {
+  readonly by: string;
+  /** ms from the request until now, or until it ended */
+  readonly elapsedMs: number;
+  /** `waiting`: for a process that is starting or moving, or for the link to its host */
+  readonly step: 'verifying' | 'waiting' | 'saving' | 'done' | 'refused';
+  /** for `refused`: why the kernel stays awake */
+  readonly refusal?: { code: ErrorCode; message: string; hint: string };
 }
 
 /** How far a kernel's copy in the object store lags behind the kernel's current state. */

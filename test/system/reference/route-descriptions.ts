@@ -211,7 +211,8 @@ const KERNELS: Descriptions = {
     body: FORK_REQUEST_SCHEMA,
   },
   'POST /nbos/kernels/{id}/sleep': {
-    summary: 'Hibernate; 409 if refused',
+    summary:
+      "Hibernate; 409 if refused. With `Prefer: respond-async`, 202 at once, and the kernel's `hibernation` in the status has the progress",
     status: 204,
     body: admin.HIBERNATE_BODY,
   },

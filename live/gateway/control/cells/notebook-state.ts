@@ -66,6 +66,8 @@ export class NotebookStateResolver {
     if (kernel.life.awaited !== undefined || isOutOfReach(kernel)) return 'host-away';
     if (kernel.lacksMajority(isUp)) return 'no-majority';
     if (kernel.isHibernatedOrArchived) return kernel.isFallingAsleep ? 'falling-asleep' : 'asleep';
+    const { hibernation } = kernel.activity;
+    if (hibernation !== undefined && hibernation.endedAt === undefined) return 'falling-asleep';
     return kernel.state === 'starting' || kernel.state === 'restarting' ? 'starting' : 'awake';
   }
 

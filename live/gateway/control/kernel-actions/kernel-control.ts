@@ -646,9 +646,9 @@ export class KernelControl implements KernelService {
   }
 
   /** A loss that somebody other than the owner has forced stops the owner's next cell. */
-  async hibernate(kernel: LiveKernel, force: boolean, by: User | undefined): Promise<void> {
-    await this.#options.lifecycle.hibernate(kernel, force, by?.id === kernel.meta.userId);
-    this.#options.interventions.onKernel(kernel, 'hibernate', by);
+  hibernate(kernel: LiveKernel, force: boolean, by: User): Promise<void> {
+    const onCertain = (): void => this.#options.interventions.onKernel(kernel, 'hibernate', by);
+    return this.#options.lifecycle.hibernate(kernel, force, { by: by.id, onCertain });
   }
 
   /**

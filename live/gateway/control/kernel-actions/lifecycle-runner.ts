@@ -1,7 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { NbosError } from '../../../../core/errors.ts';
+import type { NbosError } from '../../../../core/errors.ts';
 import { PeriodicTimer } from '../../../../util/async/periodic.ts';
-import { lossesAndCaveatsText } from '../../../protocol/log/state-loss-texts.ts';
 import type { CellEffectRunner } from '../cells/cell-effect-runner.ts';
 import type { LogProposalQueue } from '../cells/log-proposal-queue.ts';
 import type { CellLogReconciler } from '../cells/log-reconciler.ts';
@@ -18,15 +17,13 @@ import type {
   LifecycleEffectResult,
   LifecycleEvent,
 } from '../kernels/lifecycle/events.ts';
-import { whyNotHibernate } from '../kernels/lifecycle/hibernation-checks.ts';
 import { stepLifecycle } from '../kernels/lifecycle/step.ts';
 import { untoldAccepting } from '../kernels/lifecycle/untold-losses.ts';
 import type { ReplicaRecord } from '../kernels/lifecycle-state.ts';
 import type { ArchivedKernels } from './archived-kernels.ts';
+import { type HibernationAsker, hibernateOnRequest } from './hibernation-requests.ts';
 import { memoryPressureEvents } from './host-memory-pressure.ts';
 import type { KernelMessageRouter } from './message-router.ts';
-
-const FORCE_HINT = 'To hibernate anyway, use nbos sleep --force.';
 
 export interface LifecycleRunnerOptions
   extends PickDependencies<'loop' | 'table' | 'links' | 'log' | 'limits' | 'waiters'> {
@@ -121,75 +118,15 @@ export class LifecycleRunner {
     return this.#options.waiters.until(() => kernel.isDeletedOrHandedOver || holds(), ms, signal);
   }
 
-  /**
-   * Hibernates a kernel at the user's request; with `force`, even if that loses values. Resolves
-   * once the executor's process has ended and no other is starting. Rejects if it stays awake.
-   * @throws NbosError change-refused
-   */
-  hibernate(kernel: LiveKernel, force: boolean, isByOwner = true): Promise<void> {
-    const isOwnWish = isByOwner && whyNotHibernate(kernel) === '';
-    if (force && isOwnWish)
-      this.step(kernel, {
-        kind: 'annotated',
-        fields: { untold: untoldAccepting(kernel.meta, 'pins') },
-      });
-    const isDue = !force && (isOwnWish || (kernel.isUnverified && !kernel.isNeeded));
-    const { savedFirst } = this.#options;
-    const verified = isDue ? savedFirst.flush(kernel, kernel.executor, isOwnWish) : undefined;
-    return verified?.then(() => this.#hibernate(kernel, false)) ?? this.#hibernate(kernel, force);
-  }
-
-  #hibernate(kernel: LiveKernel, force: boolean): Promise<void> {
-    const why = whyNotHibernate(kernel);
-    if (why !== '') throw new NbosError('change-refused', why);
-    const held = lossesAndCaveatsText(kernel.report);
-    if ((held !== '' || kernel.isUnverified) && !force)
-      throw new NbosError(
-        'change-refused',
-        `hibernating would lose unsaved state: ${held || kernel.saving.reason}`,
-        FORCE_HINT,
-      );
-    this.step(kernel, { kind: 'sleep-asked', force });
-    const rest = kernel.members.get(kernel.executor)?.rest;
-    if (rest?.endingSince === undefined) return this.#untilAsleep(kernel, force);
-    return this.until(kernel, () => rest.endingSince === undefined).then(() => {
-      if (rest.refusal !== undefined) throw rest.refusal;
-      // The host keeps the process if its last check finds a caveat.
-      return this.#untilAsleep(kernel, force, rest.isCold || kernel.unsavedStateText === '');
-    });
-  }
-
-  /**
-   * Waits until the kernel has hibernated. That can take a while, because processes that are
-   * starting or migrating are stopped only afterwards.
-   */
-  async #untilAsleep(kernel: LiveKernel, force: boolean, hasEnded = false): Promise<void> {
-    const { isHeard, limits } = this.#view;
-    // Ignore replicas on hosts that miss heartbeats: they cannot be told to stop their processes,
-    // and must not delay the answer.
-    const isCold = (): boolean =>
-      kernel.reachable(isHeard).every(({ rest, leaving }) => rest.isCold || leaving) &&
-      (kernel.isHibernatedOrArchived || kernel.members.get(kernel.executor)?.rest.isCold === true);
-    const isDone = (): boolean => isCold() && !kernel.isFallingAsleep;
-    const isCancelled = (): boolean => kernel.life.sleep === 'when-idle';
-    await this.until(kernel, () => isDone() || isCancelled(), limits.moveMs);
-    // If a cell woke the kernel after the executor's process had ended, hibernation succeeded.
-    if (isDone() || kernel.isDeletedOrHandedOver || (hasEnded && isCancelled())) return;
-    if (!isCancelled())
-      throw new NbosError(
-        'change-refused',
-        'a process of the kernel is still starting, or moving to another host',
-        'The kernel hibernates after that, unless a cell runs first.',
-      );
-    const held = force ? '' : lossesAndCaveatsText(kernel.report);
-    throw (
-      kernel.members.get(kernel.executor)?.rest.refusal ??
-      new NbosError(
-        'change-refused',
-        `the kernel stays awake: ${held || 'it was used meanwhile'}`,
-        held && FORCE_HINT,
-      )
-    );
+  /** See `hibernateOnRequest`. */
+  hibernate(kernel: LiveKernel, force: boolean, asker: HibernationAsker = {}): Promise<void> {
+    const parts = {
+      view: this.#view,
+      savedFirst: this.#options.savedFirst,
+      step: (event: LifecycleEvent) => this.step(kernel, event),
+      until: (holds: () => boolean, ms?: number) => this.until(kernel, holds, ms),
+    };
+    return hibernateOnRequest(parts, kernel, force, asker);
   }
 
   /** Performs an effect, and gives its outcome back to the state machine. */

@@ -1,3 +1,4 @@
+import type { NbosError } from '../../../../core/errors.ts';
 import type { JupyterMessage } from '../../../protocol/jupyter/message.ts';
 import { OutputSequencer } from './output-sequencer.ts';
 import { ReplayBuffer } from './replay-buffer.ts';
@@ -46,6 +47,15 @@ export class MessageRoutingState {
   }
 }
 
+/** A user's request to hibernate a kernel. Times are in ms since the epoch. */
+export interface HibernationRequest {
+  readonly by: string;
+  readonly at: number;
+  /** when the request succeeded, or failed with `refusal` */
+  endedAt?: number;
+  refusal?: NbosError;
+}
+
 /** Who wants the kernel, and when it was last used. Only `kernel-control/` writes it. */
 export class KernelActivity {
   /** performance.now() until which the kernel is reserved for the client that requested it */
@@ -55,6 +65,8 @@ export class KernelActivity {
   lastActivityMs = 0;
   /** when a client was last seen connected, ms since the epoch */
   lastOpenMs = 0;
+  /** the latest request to hibernate */
+  hibernation: HibernationRequest | undefined;
 
   used(dateMs: number): void {
     this.lastActivityMs = dateMs;

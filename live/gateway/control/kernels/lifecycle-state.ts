@@ -192,6 +192,8 @@ export class KernelLifecycleState {
   isAnnotatedHere = false;
   /** Whether the user has asked for hibernation; `forced`: even if that loses values. */
   sleep: 'when-idle' | 'asked' | 'forced' = 'when-idle';
+  /** how often a host has confirmed that it has ended the process which ran the latest cell */
+  hibernations = 0;
   /** `host` needs the kernel's memory, unless the kernel has a pin above `keepLevel`. */
   relief: { readonly host: string; readonly keepLevel: number } | undefined;
   /** why this gateway last hibernated the kernel */

@@ -1,6 +1,7 @@
 import { z } from 'zod';
 import { withTimeout } from '../../../../util/async/with-timeout.ts';
 import type { EffectiveSettings } from '../../../protocol/api/admin-types.ts';
+import { RESPOND_ASYNC } from '../../../protocol/api/hibernation-progress.ts';
 import { WORKSPACE_MARKER_PATTERN } from '../../../protocol/wire/messages.ts';
 import type { AdminService } from '../../admin.ts';
 import { FORK_REQUEST_SCHEMA } from '../../control/kernel-actions/notebook-requests.ts';
@@ -219,12 +220,13 @@ function kernelAdminRoutes({ admin, service, limits }: AdminRoutesDependencies):
       path: '/nbos/kernels/:id/sleep',
       handle: async (context) => {
         const kernel = own(context);
-        await admin.sleep(
-          kernel,
-          await readJsonBody(context, HIBERNATE_BODY, limits.bodyBytes),
-          context.get('user'),
-        );
-        return context.body(null, 204);
+        const wanted = await readJsonBody(context, HIBERNATE_BODY, limits.bodyBytes);
+        const ended = admin.sleep(kernel, wanted, context.get('user'));
+        if (context.req.header('prefer') !== RESPOND_ASYNC.prefer)
+          return ended.then(() => context.body(null, 204));
+        // The status has the refusal.
+        ended.catch(() => undefined);
+        return context.json({}, 202);
       },
     },
   ];

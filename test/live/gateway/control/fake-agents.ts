@@ -387,7 +387,7 @@ export class FakeAgents {
     });
   }
 
-  async request(host: string, request: GatewayRequest): Promise<unknown> {
+  async request(host: string, request: GatewayRequest, _timeoutMs?: number): Promise<unknown> {
     await new Promise((resolve) => setImmediate(resolve));
     if (!this.#hears(host)) throw new NbosError('link-lost', `there is no link to ${host}`);
     this.requests.push(request);

@@ -2,7 +2,9 @@ import { Registry } from 'prom-client';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../../../core/errors.ts';
+import { requestedHibernationOf } from '../../../../live/gateway/control/kernel-actions/hibernation-requests.ts';
 import { registerPendingCellMetrics } from '../../../../live/gateway/record/wait-metrics.ts';
+import { withTimeout } from '../../../../util/async/with-timeout.ts';
 import { inVirtualTime } from '../../../support/virtual-time.ts';
 import {
   archive,
@@ -672,5 +674,116 @@ scenario(
     assert.is(await refusal, undefined);
   },
 );
+
+const BOSS = { id: 'boss', admin: true };
+const HOUR_MS = 3_600_000;
+
+/** Ann's kernel with a generator. Its last save lasts until `finishSave` is called. */
+async function withSlowSave(options: KitOptions = {}) {
+  const { id, kernel, client } = await used(options);
+  const { controlPlane, agents } = kit;
+  const pin = { unreplicated: [], pinned: ['g: generator'], pinKinds: ['value'], stateBytes: 1 };
+  const { host, member } = kernel.servingReplica()!;
+  controlPlane.notice(host, { t: 'kernel-state', kernel: id, savedMs: 0, ...pin }, []);
+  const saved = Promise.withResolvers<void>();
+  const request = agents.request.bind(agents);
+  let isSaving = false;
+  agents.request = (to, asked, ms = HOUR_MS) => {
+    isSaving ||= asked.t === 'rest-replica' && asked.member === member;
+    // An agent starts and ends a kernel's processes one request at a time.
+    if (to !== host || !isSaving || !['rest-replica', 'start-replica'].includes(asked.t))
+      return request(to, asked);
+    const answer = saved.promise.then(() => request(to, asked));
+    return withTimeout(answer, ms, () => new NbosError('link-timeout', 'no answer'));
+  };
+  const recorded = () => controlPlane.interventions.seenBy(BOSS).map(({ action }) => action);
+  const shown = () => [controlPlane.states.of(kernel).is, requestedHibernationOf(kernel)?.step];
+  return { kernel, client, host, finishSave: saved.resolve, recorded, shown };
+}
+
+for (const hosts of [1, 3]) {
+  const site = { hosts, config: { replicas: hosts } };
+
+  scenario(`a hibernation shows its progress through a long save, on ${hosts} hosts`, async () => {
+    const { kernel, client, finishSave, recorded, shown } = await withSlowSave(site);
+    const ended = kit.controlPlane.kernels.hibernate(kernel, true, BOSS);
+    await pause(150_000);
+    assert.equal(shown(), ['saving', 'saving']);
+    assert.throws(() => kit.controlPlane.kernels.hibernate(kernel, true, BOSS), /hibernating/);
+    finishSave();
+    await ended;
+    assert.equal([...shown(), ...recorded()], ['hibernated', 'done', 'hibernate']);
+    const cell = client.run('print 1', { cellId: 'x' });
+    await client.reply(cell);
+    assert.match(client.text(cell), 'boss (an administrator) hibernated this kernel');
+  });
+
+  scenario(`a cell waits for a long save, and names who asked, on ${hosts} hosts`, async () => {
+    const { kernel, client, finishSave, recorded } = await withSlowSave(site);
+    const ended = kit.controlPlane.kernels.hibernate(kernel, true, BOSS);
+    await pause(5_000);
+    const cell = client.run('print 1', { cellId: 'x' });
+    await pause(90_000);
+    assert.is(kernel.cellQueue.count, 1, 'no other replica runs it without the last changes');
+    finishSave();
+    await Promise.all([ended, client.reply(cell)]);
+    assert.match(client.text(cell), 'boss (an administrator) hibernated this kernel');
+    assert.equal(recorded(), ['hibernate']);
+  });
+}
+
+/** As `withSlowSave`, while a standby takes `ms` to move. */
+async function duringMove(ms: number) {
+  const slow = await withSlowSave({ hosts: 4 });
+  const { loop } = kit.controlPlane;
+  const session = loop.core.state.sessions[slow.kernel.session]!;
+  const replica = (session.lastReplica + 1) % 3;
+  kit.agents.startMs = ms;
+  loop.post({ kind: 'move-requested', session: session.id, replica, host: -1 });
+  await until(() => session.migrations.length > 0, 'the standby moves');
+  return slow;
+}
+
+scenario('a process that ends after a move is reported, though a cell follows', async () => {
+  const { kernel, client, finishSave, recorded, shown } = await duringMove(3_000);
+  const ended = kit.controlPlane.kernels.hibernate(kernel, true, BOSS);
+  await pause(100);
+  assert.equal([...shown(), ...recorded()], ['saving', 'waiting']);
+  await until(() => kernel.isFallingAsleep, 'its process ends');
+  kit.agents.startMs = 0;
+  const cell = client.run('print 1', { cellId: 'x' });
+  finishSave();
+  await Promise.all([ended, client.reply(cell)]);
+  assert.match(client.text(cell), 'boss (an administrator) hibernated this kernel');
+});
+
+scenario('a cell that comes before the process ends cancels the hibernation', async () => {
+  const { kernel, client, recorded, shown } = await duringMove(3_000);
+  const refusal = kit.controlPlane.kernels.hibernate(kernel, true, BOSS).catch(String);
+  await client.reply(client.run('print 1'));
+  assert.match(String(await refusal), 'stays awake: it was used meanwhile');
+  await pause(10_000);
+  assert.equal([...shown(), ...recorded()], ['idle', 'refused']);
+  assert.ok(kit.agents.requests.every(({ t }) => t !== 'rest-replica'));
+});
+
+scenario('a hibernation that was reported as failed does not happen later', async () => {
+  const { kernel, finishSave, recorded, shown } = await duringMove(30_000);
+  Object.assign(kit.controlPlane.limits, { moveMs: 10_000 });
+  finishSave();
+  const refusal = await kit.controlPlane.kernels.hibernate(kernel, true, BOSS).catch(String);
+  assert.match(String(refusal), 'still starting or moving');
+  await pause(120_000);
+  assert.equal([...shown(), ...recorded()], ['idle', 'refused']);
+});
+
+scenario('a hibernation outlasts a lost link', async () => {
+  let failures = 1;
+  const kernel = await fallingAsleep((rest) =>
+    failures-- > 0 ? Promise.reject(new NbosError('link-lost', 'no link')) : rest(),
+  );
+  await ended;
+  assert.ok(kernel.isHibernatedOrArchived);
+});
 
 test.run();

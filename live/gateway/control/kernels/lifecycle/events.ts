@@ -60,6 +60,8 @@ export type LifecycleEvent =
   /** A cell or a message waits for a process. */
   | { kind: 'needed' }
   | { kind: 'sleep-asked'; force: boolean }
+  /** The request to hibernate has been reported as failed, so it must not take effect later. */
+  | { kind: 'sleep-withdrawn' }
   /** The host is short of memory, and asks this kernel to free its memory; see `Life.relief`. */
   | { kind: 'memory-needed'; host: string; keepLevel: number }
   /** The host would need this kernel's memory, but a pin keeps the kernel awake. */

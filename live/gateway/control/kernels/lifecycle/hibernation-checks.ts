@@ -25,7 +25,8 @@ export function lossOfMove(kernel: LiveKernel): NewLoss | undefined {
 
 /** Why the kernel cannot hibernate now, as text for the user; '' if it can. */
 export function whyNotHibernate(kernel: LiveKernel): string {
-  if (kernel.isHibernatedOrArchived) return 'It sleeps already.';
+  if (kernel.isHibernatedOrArchived)
+    return kernel.isFallingAsleep ? 'It is hibernating already.' : 'It sleeps already.';
   if (kernel.isNeeded) return 'A cell runs or waits.';
   if (kernel.isPerCell) return 'It has a process only while a cell runs.';
   if (kernel.meta.language !== 'python') return 'Only Python variables can be restored.';

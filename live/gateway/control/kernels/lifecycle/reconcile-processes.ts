@@ -6,7 +6,7 @@ import { desiredKernelState } from './desired-state.ts';
 import type { LifecycleEventOf } from './events.ts';
 import { hibernationCause, isAwakeOnlyByPin } from './hibernation-decision.ts';
 import { isMigrationTarget } from './raft-membership.ts';
-import { discardReplica, hibernateReplica } from './replica-records.ts';
+import { discardReplica, hibernateReplica, timeoutBehindSaveMs } from './replica-records.ts';
 import { handleStateReport, requestVerification } from './saved-state-verification.ts';
 
 /** How long a process that is starting or ending may hold up others, in case it hangs. */
@@ -117,11 +117,8 @@ function wake(context: LifecycleContext, replica: ReplicaRecord): void {
   replica.rest.isCold = false;
   replica.rest.wokenAt = context.now;
   const request = replicaStartRequest(context.kernel, replica, { pooled });
-  requestFromHost(context, replica.host, request, {
-    kind: 'woken',
-    replica,
-    container: replica.container,
-  });
+  const outcome = { kind: 'woken', replica, container: replica.container } as const;
+  requestFromHost(context, replica.host, request, outcome, timeoutBehindSaveMs(context, replica));
   if (container !== undefined) notifyScheduler(context, { kind: 'prewarmed-taken', container });
 }
 
@@ -177,6 +174,7 @@ export function handleHibernateResult(
     const text = `a kernel stays awake after all: ${caveatsOf(answer)[0]}`;
     effects.push({ kind: 'log', level: 'info', text });
   }
+  if (error === undefined && !answer && replica.member === kernel.executor) life.hibernations++;
   // After a lost link, the host may or may not have ended the process.
   if (error === undefined || error.code === 'link-lost') return;
   if (life.sleep === 'asked') life.sleep = 'when-idle';

@@ -1,4 +1,5 @@
 import type { NbosError } from '../../../../../core/errors.ts';
+import { MAX_LAST_SAVE_MS } from '../../../../protocol/limit-definitions.ts';
 import type { KernelReport } from '../../../../protocol/wire/messages.ts';
 import type { KernelWithMutableLifecycle } from '../kernel.ts';
 import type { ReplicaRecord } from '../lifecycle-state.ts';
@@ -129,7 +130,17 @@ export function hibernateReplica(
     host,
     { ...request, ...limit, ...closed },
     { kind: 'rest-ended', replica },
+    timeoutBehindSaveMs(context, replica),
   );
+}
+
+/** The timeout of a request that the host answers only after the replica's last save, if any. */
+export function timeoutBehindSaveMs(
+  { kernel, view }: LifecycleContext,
+  { member }: ReplicaRecord,
+): number {
+  const isSaving = member === kernel.executor && kernel.isFallingAsleep && !kernel.isPerCell;
+  return isSaving ? MAX_LAST_SAVE_MS : view.limits.startMs;
 }
 
 /**

@@ -66,6 +66,9 @@ const HANDLERS: {
     context.kernel.life.sleepAgainAt = 0;
     reconcileKernelProcesses(context);
   },
+  'sleep-withdrawn': ({ kernel }) => {
+    kernel.life.sleep = 'when-idle';
+  },
   'memory-needed': ({ kernel }, { host, keepLevel }) => {
     kernel.life.relief = { host, keepLevel };
   },
