@@ -2,6 +2,7 @@ import { signal } from '@preact/signals';
 import { isNotebookStalled } from '../core/status/notebook-state.ts';
 import type { MigrateAnswer } from '../live/protocol/api/admin-types.ts';
 import { hibernationStepText, RESPOND_ASYNC } from '../live/protocol/api/hibernation-progress.ts';
+import { kernelRiskOfHostStop } from '../live/protocol/api/host-stop-risks.ts';
 import { Dialog } from './dialog.tsx';
 import { waitTimeText } from './display-text.ts';
 import { requestGateway } from './gateway-request.ts';
@@ -61,9 +62,10 @@ const ACTIONS = {
   },
   move: {
     title: 'Move',
-    warning: () =>
-      'One replica moves to another host, with all variables. Nothing is lost, and cells run ' +
-      'meanwhile.',
+    warning: ({ held, host }) =>
+      held.length > 0
+        ? `Only a standby can move. Cells go on running on ${host}, because a new process would lose something.`
+        : 'One replica moves to another host, with all variables. Nothing is lost, and cells run meanwhile.',
     losesHeld: false,
     whyNot: (row) => {
       if (row.kernel?.job) return 'A job stays on its host.';
@@ -78,9 +80,8 @@ const ACTIONS = {
   },
   sleep: {
     title: 'Hibernate',
-    warning: () =>
-      'The kernel’s processes stop, which frees their memory. Saved variables are restored when ' +
-      'you run the next cell.',
+    warning: (row) =>
+      `The kernel’s processes stop, which frees their memory. The next cell restores the saved variables.${isOthers(row) ? ` ${row.user} is told who did this.` : ''}`,
     losesHeld: true,
     whyNot: (row) => row.kernel?.noSleep ?? '',
     doing: 'Hibernating …',
@@ -124,7 +125,8 @@ const MAX_DEEDS = 100;
 const TOLD_MS = 60_000;
 /** The actions that the user has taken on this page, newest first. */
 export const userActions = signal<readonly UserAction[]>([]);
-const asked = signal<{ name: Name; row: NotebookRow } | undefined>(undefined);
+/** The action that waits for its confirmation. `label` replaces the title of the action. */
+const asked = signal<{ name: Name; row: NotebookRow; label?: string } | undefined>(undefined);
 
 async function act(name: Name, row: NotebookRow, target: string): Promise<void> {
   const { doing, run, title } = ACTIONS[name];
@@ -210,6 +212,36 @@ export function KernelActionButtons({ row }: { row: NotebookRow }) {
   );
 }
 
+/** The button that ends a process which keeps its host from being drained. */
+export function EndAnywayButton({ row }: { row: NotebookRow }) {
+  const name = row.kernel?.saving?.state === 'unsupported' ? 'end' : 'sleep';
+  const label = `${ACTIONS[name].title} anyway`;
+  const why = ACTIONS[name].whyNot(row);
+  return (
+    <button
+      type="button"
+      aria-label={`${label}: ${row.name}`}
+      disabled={why !== ''}
+      title={why}
+      onClick={() => {
+        asked.value = { name, row, label };
+      }}
+    >
+      {label}
+    </button>
+  );
+}
+
+/** Why a move would not help or cannot happen; '' if it can. */
+function whyNoMove({ kernel }: NotebookRow, targets: readonly string[]): string {
+  const blocked = systemStatus.value?.hosts.find(
+    ({ id, isDrained }) => isDrained && kernel && kernelRiskOfHostStop(kernel, id)?.isLasting,
+  );
+  if (blocked !== undefined)
+    return `This notebook cannot leave ${blocked.id}, which is draining, because a new process would lose something. To free the host anyway, hibernate the notebook or shut it down.`;
+  return targets.length === 0 ? 'Every available host already has a replica of this kernel.' : '';
+}
+
 function forget(): void {
   asked.value = undefined;
 }
@@ -218,10 +250,11 @@ function forget(): void {
 export function ActionConfirmDialog({ hosts }: { hosts: readonly string[] }) {
   const question = asked.value;
   if (question === undefined) return null;
-  const { name, row } = question;
-  const { title, warning, losesHeld } = ACTIONS[name];
+  const { name, row, label: title = ACTIONS[name].title } = question;
+  const { warning, losesHeld } = ACTIONS[name];
   const targets = hosts.filter((host) => !row.hosts.includes(host));
-  const isStuck = name === 'move' && targets.length === 0;
+  const whyStuck = name === 'move' ? whyNoMove(row, targets) : '';
+  const isStuck = whyStuck !== '';
   // The notebook's row shows how the action goes.
   const send = async (form: FormData): Promise<void> =>
     void act(name, row, String(form.get('host') ?? ''));
@@ -233,23 +266,23 @@ export function ActionConfirmDialog({ hosts }: { hosts: readonly string[] }) {
       onSubmit={send}
       onClose={forget}
     >
-      <p>{isStuck ? 'Every available host already has a replica of this kernel.' : warning(row)}</p>
-      {losesHeld && row.held.length > 0 && <Lost held={row.held} />}
+      <p>{whyStuck || warning(row)}</p>
+      {losesHeld && row.held.length > 0 && <p>These cannot be saved, and will be lost:</p>}
+      {losesHeld && <HeldList row={row} />}
       {name === 'move' && !isStuck && <Target hosts={targets} />}
     </Dialog>
   );
 }
 
-function Lost({ held }: { held: readonly string[] }) {
+/** What ending a notebook's process would lose. */
+export function HeldList({ row: { held } }: { row: NotebookRow }) {
+  if (held.length === 0) return null;
   return (
-    <>
-      <p>These cannot be saved, and will be lost:</p>
-      <ul class="held">
-        {held.map((each) => (
-          <li key={each}>{each}</li>
-        ))}
-      </ul>
-    </>
+    <ul class="held">
+      {held.map((each) => (
+        <li key={each}>{each}</li>
+      ))}
+    </ul>
   );
 }
 

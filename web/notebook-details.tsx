@@ -10,7 +10,7 @@ import { DetailsPanel } from './details-panel.tsx';
 import { savedSizeText, waitTimeText } from './display-text.ts';
 import { requestGateway } from './gateway-request.ts';
 import type { NotebookRow } from './host-and-notebook-rows.ts';
-import { KernelActionButtons, LastActionResult } from './kernel-actions.tsx';
+import { HeldList, KernelActionButtons, LastActionResult } from './kernel-actions.tsx';
 import { selectedCellNumber, shownDashboardView } from './model/signals.ts';
 import type { CellView } from './model/view-types.ts';
 import { NotebookStateBadge } from './state-badge.tsx';
@@ -57,11 +57,7 @@ export function NotebookDetails({ row, cells }: { row: NotebookRow; cells: reado
           <summary>
             {held.length === 1 ? '1 item' : `${held.length} items`} cannot move to another host
           </summary>
-          <ul>
-            {held.map((each) => (
-              <li key={each}>{each}</li>
-            ))}
-          </ul>
+          <HeldList row={row} />
         </details>
       )}
       <h3>{jobIdOf(name) ? 'Command' : 'Cells'}</h3>

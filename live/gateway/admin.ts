@@ -24,6 +24,7 @@ import type {
   UserUsage,
 } from '../protocol/api/admin-types.ts';
 import { HOST_SHORTAGE_HINT } from '../protocol/api/host-shortage.ts';
+import { stuckDrainProblems } from '../protocol/api/host-stop-risks.ts';
 import { JOB_SESSION_ID } from '../protocol/api/job-types.ts';
 import { ownErrorIn } from '../protocol/jupyter/own-errors.ts';
 import { SHARED_KEY_PAIR_NAME } from '../protocol/keys/host-keys.ts';
@@ -139,13 +140,6 @@ export class GatewayAdmin {
       .filter(({ isRemoved, isRevoked }) => !(isRemoved && isRevoked))
       .map((host) => hostStatus(controlPlane, host, user.admin))
       .map((host) => (user.admin ? this.#withStartCommand(host) : host));
-    const problems = [
-      ...((user.admin && this.#options.problems?.()) || []),
-      ...hosts.flatMap(driverProblem),
-      ...hosts
-        .flatMap((host) => host.differences ?? [])
-        .map(({ what, advice }) => ({ what, advice })),
-    ];
     const fullDisks = disks?.nearlyFull() ?? [];
     const states = new Map(
       Array.from(controlPlane.table, (each) => [each, controlPlane.states.of(each)]),
@@ -155,6 +149,15 @@ export class GatewayAdmin {
     const closing = seen.filter(([{ isRetained }, { is }]) => isRetained && is === 'saving');
     const rowsOf = (rows: typeof seen) =>
       rows.map(([kernel, state]) => this.#kernel(kernel, state, user));
+    const kernels = rowsOf(open);
+    const problems = [
+      ...((user.admin && this.#options.problems?.()) || []),
+      ...hosts.flatMap(driverProblem),
+      ...hosts
+        .flatMap((host) => host.differences ?? [])
+        .map(({ what, advice }) => ({ what, advice })),
+      ...(user.admin ? stuckDrainProblems({ hosts, kernels }) : []),
+    ];
     const { latestAt } = controlPlane.interventions;
     return {
       gateway: {
@@ -175,7 +178,7 @@ export class GatewayAdmin {
       ...(waitingJobs.length > 0 && { waitingJobs: waitingJobs.length }),
       ...(unlistedJobs > 0 && { unlistedJobs }),
       ...(latestAt > 0 && { intervenedAt: latestAt }),
-      kernels: rowsOf(open),
+      kernels,
       ...(closing.length > 0 && { closing: rowsOf(closing) }),
     };
   }
@@ -324,9 +327,12 @@ export class GatewayAdmin {
     const session = state.sessions[kernel.session]!;
     const target = to === undefined ? -1 : this.#hostNumber(to);
     const chosen = replica === undefined ? undefined : this.#member(kernel, replica).container;
-    const indexes = session.replicas.flatMap(({ container }, index) =>
-      chosen === undefined || chosen === container ? [index] : [],
-    );
+    // While a replica keeps a host from being drained, moving another one would not help.
+    const drained = session.replicas.filter(({ host }) => state.hosts[host]?.drainOrdered);
+    const movable = chosen === undefined && drained.length > 0 ? drained : session.replicas;
+    const indexes = movable
+      .filter(({ container }) => chosen === undefined || chosen === container)
+      .map((each) => session.replicas.indexOf(each));
     // Try the replica that ran the latest cell last: it moves only if no other replica can, or if
     // the request names it.
     indexes.sort((a, b) => Number(a === session.lastReplica) - Number(b === session.lastReplica));
@@ -334,7 +340,9 @@ export class GatewayAdmin {
     const at = reasons.indexOf('');
     if (at === -1) {
       const why = reasons[0] ?? 'the scheduler does not use this replica';
-      throw new NbosError('migrate-refused', `kernel ${id}: ${why}`);
+      const host = kernel.memberOfContainer(session.replicas[indexes[0]!]?.container ?? -1)?.host;
+      const place = movable === drained && host ? `it cannot leave ${host}, which is draining: ` : '';
+      throw new NbosError('migrate-refused', `kernel ${id}: ${place}${why}`);
     }
     const index = indexes[at]!;
     const from = kernel.memberOfContainer(session.replicas[index]!.container)!;

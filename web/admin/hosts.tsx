@@ -5,9 +5,12 @@ import { risksOfStoppingHost } from '../../live/protocol/api/host-stop-risks.ts'
 import { CopyButton } from '../copy-button.tsx';
 import { askForConfirmation } from '../dialog.tsx';
 import { requestGateway } from '../gateway-request.ts';
+import { type NotebookRow, notebookRows } from '../host-and-notebook-rows.ts';
+import { EndAnywayButton, HeldList, LastActionResult } from '../kernel-actions.tsx';
 
 /** The administrator's page of hosts, with the states of `nbos hosts`. */
 export function HostsPage({ status }: { status: SystemStatus }) {
+  const notebooks = notebookRows(undefined, status);
   return (
     <main class="admin">
       <section class="listing" aria-labelledby="hosts">
@@ -26,7 +29,7 @@ export function HostsPage({ status }: { status: SystemStatus }) {
           </thead>
           <tbody>
             {status.hosts.map((host) => (
-              <Row key={host.id} host={host} status={status} />
+              <Row key={host.id} host={host} status={status} notebooks={notebooks} />
             ))}
           </tbody>
         </table>
@@ -41,9 +44,10 @@ export function HostsPage({ status }: { status: SystemStatus }) {
 interface RowProps {
   host: HostStatus;
   status: SystemStatus;
+  notebooks: readonly NotebookRow[];
 }
 
-function Row({ host, status }: RowProps) {
+function Row({ host, status, notebooks }: RowProps) {
   const { id, state, note, gpus, gpusCommitted, replicas, gpuModels, isDrained, startCommand } =
     host;
   const [trouble, setTrouble] = useState('');
@@ -56,17 +60,22 @@ function Row({ host, status }: RowProps) {
   const hasOthers = status.hosts.some(
     (other) => other.id !== id && ['up', 'idle'].includes(other.state),
   );
-  const drain = (): void =>
+  const drain = (): void => {
+    const staying = risksOfStoppingHost(status, id).filter((each) => each.staying).length;
     askForConfirmation({
       title: `Drain ${id}?`,
       warning:
         `${id} takes no new work, and its idle terminals are closed. Running cells and jobs finish. ` +
         (hasOthers
           ? 'Its notebooks move to other hosts that have room.'
-          : 'No other host is in service, so all new cells wait until you enable it again.'),
+          : 'No other host is in service, so all new cells wait until you enable it again.') +
+        (staying === 0
+          ? ''
+          : ` ${pluralize(staying, 'notebook')} cannot move without a loss. You decide about that afterwards.`),
       action: 'Drain',
       run: () => change('drain'),
     });
+  };
   const verb = isDrained ? 'Enable' : 'Drain';
   return (
     <tr>
@@ -76,7 +85,7 @@ function Row({ host, status }: RowProps) {
       </td>
       <td class="host-state">
         <span class={state === 'down' || state === 'failing' ? 'bad' : ''}>{state}</span>
-        {isDrained && state !== 'down' && <small>{stopText(status, id)}</small>}
+        {isDrained && state !== 'down' && <StopRisks host={host} status={status} notebooks={notebooks} />}
         {(!isDrained || state === 'down') && <small>{note}</small>}
         {startCommand !== undefined && (
           <p class="command">
@@ -116,8 +125,32 @@ function Row({ host, status }: RowProps) {
   );
 }
 
-function stopText(status: SystemStatus, host: string): string {
-  const obstacles = risksOfStoppingHost(status, host).map(({ text }) => text);
-  if (obstacles.length === 0) return 'Stopping it now would lose no work.';
-  return `Do not stop it yet: ${obstacles.join('; ')}.`;
+/** Whether a drained host can be stopped, and what to do where waiting does not help. */
+function StopRisks({ host, status, notebooks }: RowProps) {
+  const obstacles = risksOfStoppingHost(status, host.id);
+  if (obstacles.length === 0) return <small>Stopping it now would lose no work.</small>;
+  const passing = obstacles.filter(({ isLasting }) => !isLasting).map(({ text }) => text);
+  const lasting = obstacles.filter(({ isLasting }) => isLasting);
+  return (
+    <>
+      {passing.length > 0 && <small>Do not stop it yet: {passing.join('; ')}.</small>}
+      {lasting.length > 0 && <p class="bad">This drain cannot finish. Waiting will not help.</p>}
+      {lasting.map(({ text, advice, staying }) => {
+        const row = notebooks.find(({ id }) => id === staying?.id);
+        if (row === undefined) return <p key={text} class="staying">{`${text}. ${advice}.`}</p>;
+        return (
+          <div key={row.id} class="staying">
+            <b>{row.name}</b> of {row.user} cannot move without losing:
+            <HeldList row={row} />
+            {row.held.length === 0 && <small>{row.kernel?.saving?.reason}</small>}
+            <div class="actions">
+              <EndAnywayButton row={row} />
+              <span class="help">Or ask {row.user} to finish with it.</span>
+            </div>
+            <LastActionResult row={row} />
+          </div>
+        );
+      })}
+    </>
+  );
 }

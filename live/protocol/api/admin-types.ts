@@ -40,7 +40,7 @@ export interface SystemStatus {
   /** changes when GET /nbos/interventions has news */
   intervenedAt?: number;
   fullDisks?: FullDisk[];
-  /** for administrators of a server of `nbos install`: what the doctor's last quick run has found */
+  /** faults of hosts; for administrators also stuck drains, and the doctor's last findings */
   problems?: readonly { what: string; advice: string }[];
   kernels: KernelStatus[];
   /** kernels that were shut down, and hold memory until their variables are saved */
@@ -261,7 +261,7 @@ export type FaultRequest =
  * Body of POST /nbos/kernels/ID/migrate, which moves one of the kernel's replicas to another host.
  */
 export interface MigrateRequest {
-  /** id of the replica to move; by default a standby (a replica that runs no cells) if possible */
+  /** id of the replica to move; by default one on a draining host, or else a standby if possible */
   replica?: string;
   /** host to move to; by default, the scheduler chooses */
   to?: string;

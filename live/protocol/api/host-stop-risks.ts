@@ -1,3 +1,5 @@
+import { notebookStateText } from '../../../core/status/state-labels.ts';
+import { lossesAndCaveats } from '../log/reasons-to-keep-process.ts';
 import type { KernelStatus, SystemStatus } from './admin-types.ts';
 import type { SavingState } from './saving-status.ts';
 
@@ -20,16 +22,33 @@ interface Obstacle {
   /** Waiting does not remove the obstacle. */
   readonly isLasting: boolean;
   readonly advice?: string;
+  /** The kernel whose process must end, with its loss, before the host is free. */
+  readonly staying?: KernelStatus;
 }
 
 export type StatusForStopCheck = Pick<SystemStatus, 'kernels'> &
-  Partial<Pick<SystemStatus, 'hosts'>>;
+  Partial<Pick<SystemStatus, 'hosts' | 'closing'>>;
 
 /** What would be lost or stopped if the agent of `host` ended now. */
 export function risksOfStoppingHost(status: StatusForStopCheck, host: string): Obstacle[] {
-  return status.kernels.flatMap(
-    (kernel) => kernelRiskOfHostStop(kernel, host) ?? quorumLossRisk(status, kernel, host) ?? [],
-  );
+  return [
+    ...status.kernels.flatMap(
+      (kernel) => kernelRiskOfHostStop(kernel, host) ?? quorumLossRisk(status, kernel, host) ?? [],
+    ),
+    ...(status.closing ?? []).flatMap((kernel) => kernelRiskOfHostStop(kernel, host) ?? []),
+  ];
+}
+
+/** The health summary's entries for the drains that waiting does not finish. */
+export function stuckDrainProblems(status: StatusForStopCheck): { what: string; advice: string }[] {
+  const draining = status.hosts?.filter(({ isDrained, state }) => isDrained && state !== 'down');
+  return (draining ?? []).flatMap(({ id }) => {
+    const [first, ...others] = risksOfStoppingHost(status, id).filter(({ isLasting }) => isLasting);
+    if (first === undefined) return [];
+    const more = others.length === 0 ? '' : `, and ${others.length} more`;
+    const advice = first.advice ?? 'Ask the owners, or end the processes on the page “Hosts”';
+    return { what: `The drain of ${id} cannot finish: ${first.text}${more}.`, advice: `${advice}.` };
+  });
 }
 
 /** Says so if a replicated kernel could run no cell anywhere while the host is stopped. */
@@ -63,18 +82,20 @@ export function kernelRiskOfHostStop(kernel: KernelStatus, host: string): Obstac
   const { replicas, executor, queue, saving } = kernel;
   const here = replicas.find((replica) => replica.host === host);
   if (here === undefined) return undefined;
-  const obstacle = (what: string, isLasting = false): Obstacle => ({
-    text: `${nameOf(kernel)} ${what}`,
-    isLasting,
-  });
+  const obstacle = (what: string): Obstacle => ({ text: `${nameOf(kernel)} ${what}`, isLasting: false });
   const isExecutor = here.id === executor;
   if (isExecutor && queue.some(({ state }) => state === 'running')) return obstacle('is running');
+  if (isExecutor && kernel.notebookState?.is === 'saving')
+    return obstacle(`is ${notebookStateText(kernel.notebookState)}`);
   const others = replicas.filter((replica) => replica !== here && replica.role !== 'gone');
   if (others.some(({ role, process }) => role === 'learner' || process === 'starting'))
     return obstacle('is moving');
   if (!isExecutor || here.pid === 0 || saving === undefined) return undefined;
-  if (AT_RESTART[saving.state] === 'safe') return undefined;
-  return AT_RESTART[saving.state] === 'too-early'
-    ? obstacle('is being saved and verified')
-    : obstacle(`has state that is not saved (${saving.reason})`, true);
+  if (AT_RESTART[saving.state] === 'too-early')
+    return obstacle(`is being saved and verified (${saving.reason})`);
+  // The status names only its worst state, and a harmless one can hide a pin.
+  const lost = AT_RESTART[saving.state] === 'loss' ? saving.reason : lossesAndCaveats(kernel)[0];
+  if (lost === undefined) return undefined;
+  const { text } = obstacle(`has state that is not saved (${lost})`);
+  return { text, isLasting: true, staying: kernel };
 }

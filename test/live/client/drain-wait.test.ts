@@ -17,6 +17,8 @@ async function waitThrough(states: object[], host = 'h1'): Promise<string> {
     executor: 'k/1',
     replicas: [HERE],
     queue: [],
+    pinned: [],
+    unreplicated: [],
   };
   const status = async () => ({
     hosts: [{ id: 'h2' }, { id: 'h3' }] as HostStatus[],
@@ -66,6 +68,15 @@ test('a drain does not wait for queued cells, standbys or cells on other hosts',
   assert.is(await waitThrough([{ queue: [{ state: 'waiting' }] }]), 'safe');
   assert.is(await waitThrough([{ ...RUNNING, ...PINNED, executor: 'k/2' }]), 'safe');
   assert.is(await waitThrough([RUNNING], 'h2'), 'safe');
+});
+
+test('a pin counts although the status names something else, until its process ends', async () => {
+  const hidden = { saving: { state: 'incomplete', reason: 'x' }, pinned: ['g: generator'] };
+  assert.match(await waitThrough([hidden]), /^change-refused: .*g: generator/);
+  const ending = { ...hidden, notebookState: { is: 'saving', before: 'hibernation' } };
+  const ended = { ...hidden, replicas: [{ ...HERE, pid: 0 }] };
+  const told = await waitThrough([...Array(10).fill(ending), ended]);
+  assert.match(told, /^waiting: .* is hibernating.*\nsafe$/);
 });
 
 test.run();

@@ -117,7 +117,7 @@ withSystem('the only replica is verified before it moves or sleeps', SINGLE, asy
   // A drain waits for the kernel, whose cells still run.
   const { host } = (await system.kernel(id)).replicas[0]!;
   assert.is((await system.nbos(['hosts', 'drain', host])).status, 0);
-  assert.match((await system.nbos(['hosts'])).stdout, `not saved correctly: ${id.slice(0, 8)}`);
+  assert.match((await system.nbos(['hosts'])).stdout, `would lose something: ${id.slice(0, 8)}`);
   assert.is((await client.run('print(model.steps)\ndel model\nx = [1]')).text, '7\n');
   await system.until('it has left', async () =>
     (await system.kernel(id)).replicas.every((each) => each.host !== host),

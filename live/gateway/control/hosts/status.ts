@@ -1,6 +1,7 @@
 import { hasRepeatedStartFailures } from '../../../../core/hosts/start-failures.ts';
 import { deviceIdsInBits } from '../../../../core/state/gpu.ts';
 import type { Host } from '../../../../core/state/host.ts';
+import { mustStayOnReplica } from '../../../../core/state/replica-pinning.ts';
 import type { SchedulerState } from '../../../../core/state/state.ts';
 import type { HostStatus, HostStatusState } from '../../../protocol/api/admin-types.ts';
 import type { ControlPlane } from '../control-plane.ts';
@@ -182,15 +183,16 @@ function noteOf(
     case 'draining': {
       if (replicas === 0) return 'is being released';
       if (runs.length > 0) return `is draining; kernels whose cells run here: ${runs.length}`;
+      const { state: core } = controlPlane.loop.core;
       const kept = [...controlPlane.table]
-        .filter(
-          ({ replicaWithOriginals: original, report: { verification } }) =>
-            original?.host === host.id && verification === 'failed',
-        )
+        .filter(({ session, members, executor }) => {
+          const { host: on, ready } = members.get(executor) ?? {};
+          return on === host.id && ready && mustStayOnReplica(core, core.sessions[session]!);
+        })
         .map(({ id }) => id.slice(0, 8));
       if (kept.length > 0)
-        return `is draining; kernels that cannot leave, because their variables are not saved correctly: ${kept.join(', ')}`;
-      return controlPlane.loop.core.state.policy.migrates
+        return `is draining; kernels that cannot leave, because a move would lose something: ${kept.join(', ')}`;
+      return core.policy.migrates
         ? 'is draining; a replica that stays has no other host to go to'
         : 'waits until its kernels are shut down: the policy moves none';
     }
