@@ -1,4 +1,5 @@
 import { signal } from '@preact/signals';
+import type { ComponentChildren } from 'preact';
 import { jobIdOf } from '../live/protocol/api/job-name.ts';
 import { savedSizeText, waitTimeText } from './display-text.ts';
 import { gpuMemorySizeText } from './gpu-bars.tsx';
@@ -20,8 +21,17 @@ const MANY = 25;
 const isWhole = signal(false);
 const wanted = signal('');
 
+interface TableProps {
+  rows: readonly NotebookRow[];
+  isPast: boolean;
+  /** shown beside the heading */
+  buttons: ComponentChildren;
+  /** shown above the rows */
+  children: ComponentChildren;
+}
+
 /** All notebooks that this user may see. */
-export function NotebookTable({ rows, isPast }: { rows: readonly NotebookRow[]; isPast: boolean }) {
+export function NotebookTable({ rows, isPast, buttons, children }: TableProps) {
   const found = filterAndSortRows(rows, wanted.value.trim());
   const hasJobs = rows.some(({ name }) => jobIdOf(name));
   const shown = isWhole.value ? found : found.slice(0, MANY);
@@ -38,7 +48,9 @@ export function NotebookTable({ rows, isPast }: { rows: readonly NotebookRow[]; 
             wanted.value = currentTarget.value;
           }}
         />
+        {buttons}
       </div>
+      {children}
       {shown.length > 0 && (
         <table>
           <thead>

@@ -2,6 +2,7 @@ import { render } from 'preact';
 import type { JobStatus } from '../live/protocol/api/job-types.ts';
 import { ActivityLog } from './activity.tsx';
 import { HostsPage } from './admin/hosts.tsx';
+import { IdleBatchProgress, IdleNotebooksButton } from './admin/idle-notebooks.tsx';
 import { PeoplePage } from './admin/people.tsx';
 import { ConfirmationDialog } from './dialog.tsx';
 import { GpuOccupancySection } from './gpu-occupancy.tsx';
@@ -152,7 +153,13 @@ export function DashboardPage() {
             <UsageChart hasWhatIf={told?.user?.admin !== false} />
             <LongestWaits seesAll={told?.user?.admin !== false} />
             {!now?.unrecorded.includes('notebooks') && (
-              <NotebookTable rows={notebooks} isPast={isPast} />
+              <NotebookTable
+                rows={notebooks}
+                isPast={isPast}
+                buttons={isAdmin && !isPast && <IdleNotebooksButton rows={notebooks} />}
+              >
+                {told?.idleBatch && !isPast && <IdleBatchProgress batch={told.idleBatch} />}
+              </NotebookTable>
             )}
             {!isPast && <JobTable jobs={jobs} />}
             <WorkloadsSection />

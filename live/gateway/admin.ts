@@ -12,6 +12,8 @@ import type {
   HibernateRequest,
   HostSight,
   HostStatus,
+  IdleBatchRequest,
+  IdleBatchStatus,
   KernelStatus,
   MigrateAnswer,
   MigrateRequest,
@@ -159,6 +161,7 @@ export class GatewayAdmin {
       ...(user.admin ? stuckDrainProblems({ hosts, kernels }) : []),
     ];
     const { latestAt } = controlPlane.interventions;
+    const idleBatch = user.admin && controlPlane.idleBatch.status;
     return {
       gateway: {
         pid: process.pid,
@@ -178,6 +181,7 @@ export class GatewayAdmin {
       ...(waitingJobs.length > 0 && { waitingJobs: waitingJobs.length }),
       ...(unlistedJobs > 0 && { unlistedJobs }),
       ...(latestAt > 0 && { intervenedAt: latestAt }),
+      ...(idleBatch && { idleBatch }),
       kernels,
       ...(closing.length > 0 && { closing: rowsOf(closing) }),
     };
@@ -230,7 +234,7 @@ export class GatewayAdmin {
         }),
       ...this.#shortage(kernel),
       gpus: (dynamicRequests ? defaultCellResources(meta) : meta.need).gpuMillis / 1000,
-      idleMs: kernel.cells.size > 0 ? 0 : Math.max(0, Date.now() - kernel.activity.lastActivityMs),
+      idleMs: kernel.idleMs,
       ...(kernel.isHibernatedOrArchived && kernel.life.slept && { slept: kernel.life.slept }),
       ...(hibernation && { hibernation }),
       ...(noSleep === '' ? {} : { noSleep }),
@@ -341,7 +345,8 @@ export class GatewayAdmin {
     if (at === -1) {
       const why = reasons[0] ?? 'the scheduler does not use this replica';
       const host = kernel.memberOfContainer(session.replicas[indexes[0]!]?.container ?? -1)?.host;
-      const place = movable === drained && host ? `it cannot leave ${host}, which is draining: ` : '';
+      const place =
+        movable === drained && host ? `it cannot leave ${host}, which is draining: ` : '';
       throw new NbosError('migrate-refused', `kernel ${id}: ${place}${why}`);
     }
     const index = indexes[at]!;
@@ -354,6 +359,10 @@ export class GatewayAdmin {
   /** Throws at once if the request is not accepted. The promise has the outcome. */
   sleep(id: string, { force = false }: HibernateRequest, by: User): Promise<void> {
     return this.#options.controlPlane.kernels.hibernate(this.#known(id), force, by);
+  }
+
+  stopIdle(request: IdleBatchRequest, by: User): IdleBatchStatus {
+    return this.#options.controlPlane.idleBatch.start(request, by);
   }
 
   fork(id: string, user: User, request: ForkRequest): Promise<ForkAnswer> {

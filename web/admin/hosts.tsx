@@ -85,7 +85,9 @@ function Row({ host, status, notebooks }: RowProps) {
       </td>
       <td class="host-state">
         <span class={state === 'down' || state === 'failing' ? 'bad' : ''}>{state}</span>
-        {isDrained && state !== 'down' && <StopRisks host={host} status={status} notebooks={notebooks} />}
+        {isDrained && state !== 'down' && (
+          <StopRisks host={host} status={status} notebooks={notebooks} />
+        )}
         {(!isDrained || state === 'down') && <small>{note}</small>}
         {startCommand !== undefined && (
           <p class="command">

@@ -94,7 +94,11 @@ export class ReplicaReporter {
   report(): KernelReport {
     const { group, table, outputs } = this.#deps;
     const { meta = this.#deps.meta, resetAt, decided } = table.log;
-    const { epoch, executor, nextCell, nextIndex, nextAttempt, count, activeAt } = table.log;
+    const { epoch, executor, nextCell, nextIndex, nextAttempt, count, running } = table.log;
+    // The log has only the start of the latest cell, which may have run for days.
+    const last = running === undefined ? decided.at(-1)?.entry : undefined;
+    const ranMs = last?.type === 'end' ? Math.round(last.timings.runMs) : 0;
+    const activeAt = table.log.activeAt && table.log.activeAt + ranMs;
     const { first, next, seen } = outputs;
     return {
       ...this.position(),

@@ -54,6 +54,7 @@ import {
 } from './hosts/silent-hosts.ts';
 import { ArchivedKernels, type ArchivedKernelsFile } from './kernel-actions/archived-kernels.ts';
 import { forkKernel } from './kernel-actions/forks.ts';
+import { IdleBatch } from './kernel-actions/idle-batch.ts';
 import { KernelControl, type KernelControlOptions } from './kernel-actions/kernel-control.ts';
 import { type KernelHostsFile, LastKnownKernelHosts } from './kernel-actions/last-known-hosts.ts';
 import { LifecycleRunner } from './kernel-actions/lifecycle-runner.ts';
@@ -152,6 +153,7 @@ export class ControlPlane {
   readonly gaps: PartitionDetector;
   readonly provisioning: ProvisioningController;
   readonly kernels: KernelControl;
+  readonly idleBatch: IdleBatch;
   readonly fork: NotebookRequestHandlerOptions['fork'];
   readonly recovery: StartupRecovery;
   readonly recover: QuorumLossRecovery;
@@ -381,6 +383,7 @@ export class ControlPlane {
       allowance,
       isPooled: config.prewarmPool !== 'none',
     });
+    this.idleBatch = new IdleBatch({ ...parts, kernels: this.kernels });
     this.fork = (...asked) => forkKernel({ ...parts, kernels: this.kernels }, ...asked);
     this.#witness = options.witness?.(this) ?? {};
   }

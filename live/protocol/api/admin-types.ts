@@ -39,6 +39,8 @@ export interface SystemStatus {
   unlistedJobs?: number;
   /** changes when GET /nbos/interventions has news */
   intervenedAt?: number;
+  /** for administrators: the latest POST /nbos/idle-kernels, until ten minutes after its end */
+  idleBatch?: IdleBatchStatus;
   fullDisks?: FullDisk[];
   /** faults of hosts; for administrators also stuck drains, and the doctor's last findings */
   problems?: readonly { what: string; advice: string }[];
@@ -271,6 +273,22 @@ export interface MigrateRequest {
 export interface HibernateRequest {
   /** hibernate even if that loses something that cannot be restored, such as a socket */
   force?: boolean;
+}
+
+/** Body of POST /nbos/idle-kernels, which hibernates or shuts down many kernels, whatever is lost. */
+export interface IdleBatchRequest {
+  action: 'hibernate' | 'shut-down';
+  kernels: string[];
+  /** a kernel is left alone unless it has idled for longer when its turn comes */
+  idleDays: number;
+}
+
+/** The progress of an `IdleBatchRequest`. It has ended once all kernels are done or skipped. */
+export interface IdleBatchStatus {
+  action: IdleBatchRequest['action'];
+  total: number;
+  done: number;
+  skipped: { id: string; path: string; reason: string }[];
 }
 
 /**

@@ -47,7 +47,10 @@ export function stuckDrainProblems(status: StatusForStopCheck): { what: string; 
     if (first === undefined) return [];
     const more = others.length === 0 ? '' : `, and ${others.length} more`;
     const advice = first.advice ?? 'Ask the owners, or end the processes on the page “Hosts”';
-    return { what: `The drain of ${id} cannot finish: ${first.text}${more}.`, advice: `${advice}.` };
+    return {
+      what: `The drain of ${id} cannot finish: ${first.text}${more}.`,
+      advice: `${advice}.`,
+    };
   });
 }
 
@@ -82,7 +85,10 @@ export function kernelRiskOfHostStop(kernel: KernelStatus, host: string): Obstac
   const { replicas, executor, queue, saving } = kernel;
   const here = replicas.find((replica) => replica.host === host);
   if (here === undefined) return undefined;
-  const obstacle = (what: string): Obstacle => ({ text: `${nameOf(kernel)} ${what}`, isLasting: false });
+  const obstacle = (what: string): Obstacle => ({
+    text: `${nameOf(kernel)} ${what}`,
+    isLasting: false,
+  });
   const isExecutor = here.id === executor;
   if (isExecutor && queue.some(({ state }) => state === 'running')) return obstacle('is running');
   if (isExecutor && kernel.notebookState?.is === 'saving')

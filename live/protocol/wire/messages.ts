@@ -697,7 +697,7 @@ export interface KernelReport extends ReplicaHeartbeat, SavedStateReport {
   count: number;
   /** Log index of the kernel's last restart (RESET entry); absent if there was none. */
   resetAt?: number;
-  /** When the kernel's latest cell started, in ms since the epoch. */
+  /** When the kernel's latest cell ended, or else started, in ms since the epoch. */
   activeAt?: number;
   /** Cells that are in the Raft log but have neither ended nor been aborted, oldest first. */
   open: readonly UnfinishedCellSummary[];

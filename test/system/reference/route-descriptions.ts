@@ -216,6 +216,13 @@ const KERNELS: Descriptions = {
     status: 204,
     body: admin.HIBERNATE_BODY,
   },
+  'POST /nbos/idle-kernels': {
+    summary:
+      "Hibernate or shut down those of the listed kernels that are still idle; the status's `idleBatch` has the progress",
+    status: 202,
+    returns: 'IdleBatchStatus',
+    body: admin.IDLE_BATCH_BODY,
+  },
   'POST /nbos/kernels/{id}/stop-waiting': {
     summary: 'Continue a kernel that waits for its host from the older copy in the store',
     returns: 'RecoverAnswer',

@@ -15,8 +15,10 @@ import { type GatewayCell, requestHeaderOf } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { MessageDelivery } from './delivery.ts';
 
-/** Older interventions are forgotten. */
+/** Older interventions are forgotten, once their owners have been told. */
 const MAX_INTERVENTIONS = 1_000;
+/** Older interventions are forgotten in any case. */
+export const MAX_UNTOLD_INTERVENTIONS = 5_000;
 
 const STORED = z.object({
   v: z.literal(1),
@@ -99,7 +101,9 @@ export class AdminInterventions {
 
   #add(intervention: Omit<AdminIntervention, 'at'>, isUntold: boolean): Entry {
     const entry = { ...intervention, at: Math.max(Date.now(), this.latestAt + 1), isUntold };
-    this.#all = [...this.#all, entry].slice(-MAX_INTERVENTIONS);
+    this.#all = [...this.#all, entry]
+      .filter(({ isUntold }, at, all) => isUntold || at >= all.length - MAX_INTERVENTIONS)
+      .slice(-MAX_UNTOLD_INTERVENTIONS);
     this.#log.info(intervention, "an administrator acts on another user's work");
     this.#changed();
     return entry;
@@ -126,6 +130,7 @@ export class AdminInterventions {
   seenBy(user: User): AdminIntervention[] {
     return this.#all
       .filter((each) => user.admin || each.user === user.id)
+      .slice(-MAX_INTERVENTIONS)
       .map(({ isUntold, kept, ...intervention }) => ({
         ...intervention,
         ...(isUntold && { kept }),

@@ -213,6 +213,11 @@ export class LiveKernel {
     );
   }
 
+  /** The time since the kernel was last used. */
+  get idleMs(): number {
+    return this.cells.size > 0 ? 0 : Math.max(0, Date.now() - this.activity.lastActivityMs);
+  }
+
   /** Whether the kernel is hibernated or archived, and nothing needs it. */
   get isHibernatedOrArchived(): boolean {
     // Ignore replicas on lost hosts, which were never told to hibernate.

@@ -4,6 +4,7 @@ import type { EffectiveSettings } from '../../../protocol/api/admin-types.ts';
 import { RESPOND_ASYNC } from '../../../protocol/api/hibernation-progress.ts';
 import { WORKSPACE_MARKER_PATTERN } from '../../../protocol/wire/messages.ts';
 import type { AdminService } from '../../admin.ts';
+import { MAX_UNTOLD_INTERVENTIONS } from '../../control/delivery/admin-interventions.ts';
 import { FORK_REQUEST_SCHEMA } from '../../control/kernel-actions/notebook-requests.ts';
 import type { KernelService } from '../../control/kernels/service-interface.ts';
 import type { HttpLimits } from '../../http/limits.ts';
@@ -49,6 +50,11 @@ export const MIGRATE_BODY = z.strictObject({
   to: NAME.exactOptional(),
 });
 export const HIBERNATE_BODY = z.strictObject({ force: z.boolean().exactOptional() });
+export const IDLE_BATCH_BODY = z.strictObject({
+  action: z.enum(['hibernate', 'shut-down']),
+  kernels: z.array(NAME).min(1).max(MAX_UNTOLD_INTERVENTIONS),
+  idleDays: z.number().min(0),
+});
 export const RECOVER_BODY = z.strictObject({ from: NAME });
 export const WORKSPACE_MARKER_BODY = z.strictObject({
   mark: z.string().regex(WORKSPACE_MARKER_PATTERN),
@@ -96,6 +102,15 @@ export function adminRoutes(parts: AdminRoutesDependencies): Route[] {
       handle: (context) => context.json(admin.knownKernels()),
     },
     ...kernelAdminRoutes(parts),
+    {
+      method: 'POST',
+      path: '/nbos/idle-kernels',
+      admin: true,
+      handle: async (context) => {
+        const wanted = await readJsonBody(context, IDLE_BATCH_BODY, limits.bodyBytes);
+        return context.json(admin.stopIdle(wanted, context.get('user')), 202);
+      },
+    },
     recoverRoute(parts),
     stopWaitingRoute(parts),
     ...hostRoutes(parts),

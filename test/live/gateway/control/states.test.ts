@@ -337,4 +337,99 @@ test("an administrator's shutdown is told in the notebook's next kernel", async 
   assert.match(again.client.text(cell), 'boss (an administrator) shut down this kernel');
 });
 
+const DAY_MS = 86_400_000;
+
+async function idleFor(days: number, path: string) {
+  const { id, client } = await open(path);
+  await client.reply(client.run('set x'));
+  const kernel = kit.controlPlane.table.get(id)!;
+  kernel.mutable.activity.used(Date.now() - days * DAY_MS);
+  return { id, client, kernel };
+}
+
+for (const [action, verb] of [
+  ['hibernate', 'hibernated'],
+  ['shut-down', 'shut down'],
+] as const)
+  test(`idle notebooks are ${verb} in turn, unless they are used before theirs`, async () => {
+    start({ ...ONE_GPU, limits: { sleepsAtOnce: 1 } });
+    const [first, used, recent, last] = [
+      await idleFor(30, 'a.ipynb'),
+      await idleFor(30, 'used.ipynb'),
+      await idleFor(6, 'recent.ipynb'),
+      await idleFor(8, 'b.ipynb'),
+    ];
+    const saved = Promise.withResolvers<void>();
+    const request = kit.agents.request.bind(kit.agents);
+    kit.agents.request = async (host, asked) => {
+      if (asked.t === 'rest-replica') await saved.promise;
+      return request(host, asked);
+    };
+    const kernels = [first.id, used.id, recent.id, 'unknown', last.id, last.id];
+    const ask = () => admin().stopIdle({ action, kernels, idleDays: 7 }, BOSS);
+    ask();
+    await used.client.reply(used.client.run('print 1'));
+    assert.throws(ask, /still being stopped/);
+    assert.equal(admin().status(BOSS).idleBatch, { action, total: 5, done: 0, skipped: [] });
+    assert.not.ok(last.kernel.isFallingAsleep);
+    saved.resolve();
+    await until(() => admin().status(BOSS).idleBatch!.done === 2, 'both are done');
+    assert.equal(
+      admin()
+        .status(BOSS)
+        .idleBatch!.skipped.map(({ path, reason }) => `${path}: ${reason}`),
+      [
+        'used.ipynb: it was used meanwhile',
+        'recent.ipynb: it was used meanwhile',
+        ': it is not open',
+      ],
+    );
+    assert.is(admin().status(USER).idleBatch, undefined);
+    assert.equal(
+      admin()
+        .interventions(USER)
+        .map(({ by, action, path }) => [by, action, path]),
+      ['a.ipynb', 'b.ipynb'].map((path) => ['boss', action, path]),
+    );
+    const { client } = action === 'hibernate' ? last : await open('b.ipynb');
+    const cell = client.run('print 0', { cellId: 'a' });
+    await client.reply(cell);
+    assert.match(client.text(cell), `boss (an administrator) ${verb} this kernel`);
+  });
+
+test('an owner is told, however many interventions have followed', async () => {
+  start();
+  const { id, client } = await idleFor(30, 'a.ipynb');
+  await admin().sleep(id, {}, BOSS);
+  const onJob = { by: 'boss', action: 'cancel', user: 'bob', kernel: '', path: '' } as const;
+  for (let count = 0; count < 1_100; count++) kit.controlPlane.interventions.onJob(onJob);
+  assert.is(admin().interventions(BOSS).length, 1_000);
+  assert.is((await toolbar(client)).intervention?.action, 'hibernate');
+});
+
+test('a move takes the replica on a draining host, or says why that one stays', async () => {
+  start({ hosts: 4 });
+  const { id, kernel } = await idleFor(0, 'a.ipynb');
+  await pause(1_000);
+  const { host } = kernel.servingReplica()!;
+  const pin = { unreplicated: [], pinned: ['g: generator'], pinKinds: ['value'], stateBytes: 1 };
+  kit.controlPlane.notice(host, { t: 'kernel-state', kernel: id, savedMs: 0, ...pin }, []);
+  assert.is.not((await admin().migrate(id, {})).from, host);
+  assert.is(admin().status(BOSS).problems, undefined);
+  admin().drainHost(host);
+  await pause(2_000);
+  assert.match(String(await admin().migrate(id, {}).catch(String)), `cannot leave ${host}`);
+  const { problems, hosts } = admin().status(BOSS);
+  assert.match(problems![0]!.what, new RegExp(`drain of ${host} cannot finish: .*g: generator`));
+  assert.match(hosts.find((each) => each.id === host)!.note, `lose something: ${id.slice(0, 8)}`);
+  assert.is(admin().status(USER).problems, undefined);
+  await admin().sleep(id, { force: true }, BOSS);
+  const isDrained = () =>
+    admin()
+      .status(BOSS)
+      .hosts.some(({ state }) => state === 'drained');
+  await until(isDrained, 'the drain finishes');
+  assert.is(admin().status(BOSS).problems, undefined);
+});
+
 test.run();

@@ -156,6 +156,7 @@ const HOST = { pid: 1, up: true, gpus: 2, gpusCommitted: 0, replicas: 1, note: '
 export class FakeAdmin implements AdminService {
   closedNotebooks = () => [];
   interventions = () => [];
+  stopIdle = () => ({ action: 'hibernate' as const, total: 0, done: 0, skipped: [] });
   deleteClosed = () => {};
   state: GatewayHealth = { ready: true, draining: false, reason: '' };
   readonly faults: unknown[] = [];
