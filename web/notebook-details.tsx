@@ -131,6 +131,12 @@ function Facts({ row }: { row: NotebookRow }) {
           <dd>{size}</dd>
         </>
       )}
+      {kernel?.pagedOutMb !== undefined && (
+        <>
+          <dt>In swap</dt>
+          <dd>{kernel.pagedOutMb} MB, to make room on its host. Nothing is lost.</dd>
+        </>
+      )}
       {kernel?.slept !== undefined && (
         <>
           <dt>Hibernated because</dt>

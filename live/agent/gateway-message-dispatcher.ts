@@ -66,6 +66,7 @@ export class GatewayMessageDispatcher {
     'stop-replica': ({ kernel, member, closed, isUnknown, recovered }) =>
       this.#deps.replicas.stop(kernel, member, closed === true, { isUnknown, recovered }),
     'rest-replica': (request) => this.#deps.replicas.rest(request),
+    'page-out': ({ kernel, member }) => this.#deps.replicas.get(kernel, member).pageOut(),
     'save-replica': ({ kernel, member }) => this.#deps.replicas.get(kernel, member).save(),
     'flush-replica': ({ kernel, member, releasesLeftovers }) =>
       this.#deps.replicas.get(kernel, member).flush(releasesLeftovers === true),

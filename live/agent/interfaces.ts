@@ -185,6 +185,8 @@ export interface ReplicaHandle {
     keepLevel?: number,
     isClosed?: boolean,
   ): Promise<SavedStateReport | undefined>;
+  /** Moves the idle process's memory to swap, until a cell arrives. Resolves with the MB moved. */
+  pageOut(): Promise<number>;
   /**
    * If this replica ran the latest cell, commits all of its process's variables to the log,
    * including those on GPUs, and checks that another process can load them.

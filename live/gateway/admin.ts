@@ -208,6 +208,8 @@ export class GatewayAdmin {
     const { dynamicRequests } = this.#options.controlPlane.loop.core.state.policy;
     const noSleep = whyNotHibernate(kernel);
     const hibernation = requestedHibernationOf(kernel);
+    const { mb = 0, endedAt, usedMs } = kernel.servingReplica()?.pageOut ?? {};
+    const isPagedOut = mb > 0 && endedAt !== undefined && usedMs === kernel.activity.lastActivityMs;
     const { keepDeletedDays } = this.#options.limits;
     return {
       id: kernel.id,
@@ -237,6 +239,7 @@ export class GatewayAdmin {
       idleMs: kernel.idleMs,
       ...(kernel.isHibernatedOrArchived && kernel.life.slept && { slept: kernel.life.slept }),
       ...(hibernation && { hibernation }),
+      ...(isPagedOut && { pagedOutMb: mb }),
       ...(noSleep === '' ? {} : { noSleep }),
       ...(keepDeletedDays > 0 && isWorthRetaining(kernel) ? { keptDays: keepDeletedDays } : {}),
       devices: [...(kernel.running?.devices ?? [])],

@@ -30,6 +30,8 @@ export const MAX_MIGRATION_TIMEOUT_MS = 290_000;
  * Only a last resort: the agent limits each step, by the size of the variables.
  */
 export const MAX_LAST_SAVE_MS = 12 * 3_600_000;
+/** How long an agent pages a kernel out before it leaves the rest in RAM. */
+export const MAX_PAGE_OUT_MS = 600_000;
 /** Assumed throughput of a slow disk or network. Timeouts grow with data size at this rate. */
 export const SLOW_BYTES_PER_MS = 10_000;
 

@@ -50,6 +50,7 @@ import type {
 import { GpuAccessGuard } from '../gpu/gpu-access-guard.ts';
 import type { ForwardedEntriesReply, ReplicaHandle } from '../interfaces.ts';
 import type { GpuMemoryService } from '../kernel/memory-requests/request.ts';
+import { pageOutProcessTree } from '../kernel/process-tree/page-out.ts';
 import type { KernelEvents, PortBridge } from '../kernel/runtime.ts';
 import { RaftGroupMember } from '../raft/group.ts';
 import type { LoadedGroup } from '../raft/identity.ts';
@@ -729,6 +730,13 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
     this.#options.preloader?.forget(this.kernel);
     await this.#supervisor.rest(isClosed && this.#isExecutor);
     return undefined;
+  }
+
+  pageOut(): Promise<number> {
+    const isIdle = (): boolean => !this.#dead && this.#log.open.size === 0;
+    return pageOutProcessTree(this.#process.pid, isIdle).finally(() =>
+      this.#reporter.measureAgain(),
+    );
   }
 
   /**

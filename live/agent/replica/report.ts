@@ -90,6 +90,11 @@ export class ReplicaReporter {
     return { ...(mb && { memoryMb: mb, verifyMb }), ...(verifier.isBusy && { isVerifying: true }) };
   }
 
+  /** Makes the next heartbeat measure the process's memory. */
+  measureAgain(): void {
+    this.#measured = undefined;
+  }
+
   /** Builds the full report for the gateway: the kernel's members, cells, outputs and variables. */
   report(): KernelReport {
     const { group, table, outputs } = this.#deps;

@@ -172,6 +172,8 @@ export interface KernelStatus {
   noSleep?: string;
   /** why the kernel has hibernated; omitted if it is awake, or an earlier gateway hibernated it */
   slept?: HibernationReason;
+  /** the memory that went to swap since the kernel was last used, to make room on its host */
+  pagedOutMb?: number;
   /** the latest request to hibernate, until ten minutes after it has ended */
   hibernation?: RequestedHibernation;
   /** device numbers of the GPUs that the running cell holds on its host */

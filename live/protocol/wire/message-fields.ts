@@ -13,6 +13,7 @@ const FROM_GATEWAY = {
   'start-replica': 'meta:o member:n members:a joins:b niced:b pooled:s',
   'stop-replica': 'kernel:s member:n',
   'rest-replica': 'kernel:s member:n',
+  'page-out': 'kernel:s member:n',
   'save-replica': 'kernel:s member:n',
   'flush-replica': 'kernel:s member:n',
   'fork-replica': 'kernel:s member:n to:s hosts:a',

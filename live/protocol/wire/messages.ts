@@ -86,6 +86,8 @@ export type GatewayRequest =
       /** The user has shut the kernel down, so its exit handlers run. */
       isClosed?: true;
     }
+  /** Moves an idle process's memory to swap. Only for agents that report `swapFreeMb`. */
+  | { t: 'page-out'; kernel: string; member: number }
   /**
    * Saves the log's current state to the store. Answered once the log records the
    * save. Fails with the store's error, or if the host has no store.
@@ -189,6 +191,8 @@ interface Answers {
   'flush-replica': SavedStateReport | undefined;
   /** a report if the process stays because of `keepLevel` */
   'rest-replica': SavedStateReport | undefined;
+  /** the MB that have left RAM */
+  'page-out': number;
   'fork-replica': ForkedState;
   'lend-variables': undefined;
   'restore-replica': RestoreAnswer;
@@ -412,6 +416,10 @@ export interface HostMemoryReport {
   totalMb: number;
   /** Includes caches that the operating system can reclaim. */
   availableMb: number;
+  /** The swap that kernels can still be paged out to. Absent if the agent pages none out. */
+  swapFreeMb?: number;
+  /** Why the agent pages no kernel out, although the machine has swap. */
+  whyNoSwap?: 'containers' | 'unprivileged';
 }
 
 /** The most bytes of an agent's log in one answer. */

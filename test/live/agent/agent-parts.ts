@@ -53,6 +53,7 @@ export function metaOf(kernel: string): KernelMeta {
 /** A replica that writes down what it is told, and keeps its member in the store. */
 export class PaperReplica implements ReplicaHandle {
   readonly vacateGpu = async (): Promise<boolean> => false;
+  readonly pageOut = async (): Promise<number> => 0;
   suspend = async () => ({ refused: 'busy' as const });
   resume = async () => ({ isResumed: false });
   settled = async (): Promise<void> => {};

@@ -50,6 +50,47 @@ test("ZFS's cache counts as available, down to its least size", () => {
   assert.is(availableHostMemory(false, files)!.availableMb, 220_000);
 });
 
+test('swap is offered within the limits of cgroups, to plain processes of an agent that is root', () => {
+  const files = { proc: scratchFolder(), cgroups: scratchFolder() };
+  const swapOf = (hasContainers = false) => {
+    const { swapFreeMb, whyNoSwap } = availableHostMemory(hasContainers, files)!;
+    return swapFreeMb ?? whyNoSwap;
+  };
+  const meminfo = 'MemTotal: 8192000 kB\nMemAvailable: 1024000 kB\n';
+  put(join(files.proc, 'meminfo'), `${meminfo}SwapTotal: 0 kB\nSwapFree: 0 kB\n`);
+  assert.equal([swapOf(), swapOf(true)], [undefined, undefined]);
+  const swap = 'SwapCached: 512000 kB\nSwapTotal: 4096000 kB\nSwapFree: 3072000 kB\n';
+  put(join(files.proc, 'meminfo'), meminfo + swap);
+  assert.is(availableHostMemory(false, files)!.availableMb, 1_500, 'Linux drops its swap cache');
+  put(join(files.proc, 'self/status'), 'CapEff:\t000001ffff7fffff\n');
+  assert.equal([swapOf(), swapOf(true)], ['unprivileged', 'containers']);
+  put(join(files.proc, 'self/status'), 'CapEff:\t0000000000800000\n');
+  const inCgroup = (line: string, folder: string, values: Record<string, number | string>) => {
+    put(join(files.proc, 'self/cgroup'), `${line}/service/agent\n`);
+    for (const [name, mb] of Object.entries(values))
+      put(
+        join(files.cgroups, folder, 'service', `memory.${name}`),
+        `${typeof mb === 'number' ? mb * MB : mb}\n`,
+      );
+    return swapOf();
+  };
+  assert.is(inCgroup('0::', '', { 'swap.max': 'max', 'swap.current': 100 }), 3_000);
+  assert.is(inCgroup('0::', '', { 'swap.max': 500 }), 400);
+  assert.is(inCgroup('0::', '', { 'swap.max': 0 }), 0);
+  const none = '9223372036854771712';
+  const version1 = (memory: number | string, both: number | string) =>
+    inCgroup('4:memory:', 'memory', {
+      limit_in_bytes: memory,
+      usage_in_bytes: 1_000,
+      'memsw.limit_in_bytes': both,
+      'memsw.usage_in_bytes': 1_100,
+    });
+  assert.equal(
+    [version1(none, none), version1(2_000, none), version1(2_000, 2_500), version1(2_000, 2_000)],
+    [3_000, 3_000, 400, 0],
+  );
+});
+
 test('granted memory counts as taken until it is released', () => {
   const pool = { totalMb: 10_000, availableMb: 2_000 };
   const budget = new SpareMemoryBudget({ poolsOf: () => [pool], shield: () => undefined });

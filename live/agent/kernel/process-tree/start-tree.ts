@@ -2,8 +2,8 @@ import { startInCgroup } from './cgroup.ts';
 import { type KernelSpawnCommand, type ProcessTree, signalProcess } from './process-tree.ts';
 import { startInProcessGroup, startUnderReaper } from './reaper.ts';
 
-/** Preferred interpreter for reaper.py, because it is on a local disk and is no wrapper script. */
-const SYSTEM_PYTHON = '/usr/bin/python3';
+/** Preferred for the agent's own scripts, because it is on a local disk and is no wrapper script. */
+export const SYSTEM_PYTHON = '/usr/bin/python3';
 
 /** The process tree of each kernel by the pid of its main process, until `killProcessTree` finishes. */
 const trees = new Map<number, ProcessTree>();

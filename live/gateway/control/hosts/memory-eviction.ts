@@ -1,7 +1,7 @@
 import { byTerminationOrder } from '../../../../core/gpus/process-termination-order.ts';
 import { reserveMb as reserveOf, spareMb } from '../../../protocol/wire/host-ram-reserve.ts';
 
-/** Chooses the processes that end when memory is short. All sizes are in MB. */
+/** Chooses the processes that end or go to swap when memory is short. All sizes are in MB. */
 
 /** Kernels idle for less than this keep their processes, because they would soon be woken again. */
 export const MIN_IDLE_BEFORE_EVICTION_MS = 60_000;
@@ -65,6 +65,22 @@ export function chooseEvictions<Each extends EvictionCandidate>(
   const lackingMb = reserveMb - availableMb;
   const gains = sizeOf(idle) >= Math.min(lackingMb, availableMb * MIN_GAIN_SHARE);
   return gains ? fewest(idle, lackingMb) : [];
+}
+
+/**
+ * Which of the `staying` processes should go to swap. While `memory` calls for it, they make up for
+ * what ending the `lossless` ones would not free. Otherwise they make room for `mayPark` in advance,
+ * because that loses nothing, and an allocation in a running cell cannot wait for it.
+ */
+export function choosePageOuts<Each extends EvictionCandidate>(
+  memory: HostMemoryState,
+  mayPark: readonly ParkingCandidate[],
+  lossless: readonly EvictionCandidate[],
+  staying: readonly Each[],
+): Each[] {
+  const needed = chooseEvictions(memory, [...lossless, ...staying]);
+  if (needed.length > 0) return staying.filter((each) => needed.includes(each));
+  return chooseEvictions({ ...memory, toPark: mayPark }, staying);
 }
 
 /**

@@ -144,9 +144,15 @@ function diskNote({ limits }: ControlPlane, { disk }: LiveHost): string {
   return `its disk will be full in about ${left}, at the current rate`;
 }
 
+const NO_SWAP_TEXTS = {
+  containers: 'kernels in containers are not paged out to swap',
+  unprivileged: 'only an agent that runs as root pages idle kernels out to swap',
+};
+
 function memoryNote({ memory }: LiveHost): string {
   if (memory === undefined || !isShortOfMemory(memory)) return '';
-  return `short of memory: ${memory.availableMb} of ${memory.totalMb} MB are available`;
+  const swap = memory.whyNoSwap ? `, and ${NO_SWAP_TEXTS[memory.whyNoSwap]}` : '';
+  return `short of memory: ${memory.availableMb} of ${memory.totalMb} MB are available${swap}`;
 }
 
 function stateOf({ loop, hosts, drains }: ControlPlane, { id, number }: LiveHost): HostStatusState {

@@ -6,6 +6,7 @@ import type { LiveHost } from '../hosts/host-registry.ts';
 import {
   chooseEmergencyEvictions,
   chooseEvictions,
+  choosePageOuts,
   type EvictionCandidate,
   type HostMemoryState,
   MIN_IDLE_BEFORE_EVICTION_MS,
@@ -14,7 +15,10 @@ import {
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { LifecycleView } from '../kernels/lifecycle/context.ts';
 import type { LifecycleEvent } from '../kernels/lifecycle/events.ts';
-import { cannotHibernate } from '../kernels/lifecycle/hibernation-checks.ts';
+import {
+  cannotHibernate,
+  hasVariablesOnlyInProcess,
+} from '../kernels/lifecycle/hibernation-checks.ts';
 import {
   hibernatesOnMemoryPressure,
   STANDBYS_ONLY_KEEP_LEVEL,
@@ -28,18 +32,28 @@ const SETTLE_MS = 3_000;
  * withholds memory which the host needs.
  */
 const PINNED = Number.MAX_SAFE_INTEGER;
+/** A process that stays unused is paged out no more often than this, whatever the outcome was. */
+const PAGE_OUT_AGAIN_MS = 600_000;
+/** A smaller process, or a smaller rest of one, is not worth paging out. */
+const MIN_PAGE_OUT_MB = 32;
 
 interface Processes extends EvictionCandidate {
   readonly kernel: LiveKernel;
   readonly host: string;
+  readonly replica: ReplicaRecord;
 }
 
 /** The memory that one or more hosts draw on, and the kernels' processes in it. */
 interface Pool extends HostMemoryState {
   availableMb: number;
-  /** Absent while no cell needs parking, and for a user's limit, which parking does not use. */
+  swapFreeMb?: number;
+  /** Absent if spare memory does not limit parking, and for a user's limit. */
+  readonly mayPark?: ParkingCandidate[];
+  /** `mayPark`, while a cell needs parking. */
   readonly toPark?: ParkingCandidate[];
-  readonly candidates: Processes[];
+  candidates: Processes[];
+  /** The idle processes that cannot end without a loss. */
+  readonly staying: Processes[];
   /** Whether a cell or a job runs in it. Without one, nothing is about to take the last memory. */
   isGrowing?: boolean;
 }
@@ -63,6 +77,8 @@ export function memoryPressureEvents(
   const events: [LiveKernel, LifecycleEvent][] = [];
   const chosen = new Map<LiveKernel, Processes>();
   for (const pool of poolsOf(kernels, hosts, moment)) {
+    for (const { kernel, replica, mb } of takePageOuts(pool))
+      events.push([kernel, { kind: 'swap-needed', replica, mb }]);
     const ending = chooseEvictions(
       pool,
       pool.candidates.filter(({ keepLevel }) => keepLevel <= 0),
@@ -88,20 +104,44 @@ export function memoryPressureEvents(
   return events;
 }
 
+/** Chooses the processes that go to swap, and counts their memory as available. */
+function takePageOuts(pool: Pool): Processes[] {
+  const lossless = pool.candidates.filter(({ keepLevel }) => keepLevel <= 0);
+  let swapMb = pool.swapFreeMb ?? 0;
+  const fitting = pool.staying
+    .filter(({ replica }) => !lossless.some((each) => each.replica === replica))
+    .sort((a, b) => b.idleMs - a.idleMs)
+    .flatMap((each) => {
+      const mb = Math.min(each.mb, swapMb);
+      if (mb < MIN_PAGE_OUT_MB) return [];
+      swapMb -= mb;
+      return { ...each, mb };
+    });
+  if (fitting.length === 0) return [];
+  const chosen = choosePageOuts(pool, pool.mayPark ?? [], lossless, fitting);
+  for (const { replica, mb } of chosen) {
+    pool.availableMb += mb;
+    pool.candidates = pool.candidates.filter((each) => each.replica !== replica);
+  }
+  return chosen;
+}
+
 function poolsOf(kernels: readonly LiveKernel[], hosts: readonly LiveHost[], moment: Moment) {
   const pools = new Map<string, Pool>();
   const poolOf = new Map<string, Pool>();
-  const isParkingAwaited = awaitsParking(kernels, moment);
+  const { parking, parkedMb } = moment.view.core.config;
+  const parksInSpareMemory = Boolean(parking) && parkedMb < 0;
+  const isParkingAwaited = parksInSpareMemory && awaitsParking(kernels, moment);
   // Agents on one machine report the same memory, which must be freed only once.
-  const measured = hosts.filter(
-    ({ id, memory }) =>
-      memory && moment.view.isHeard(id) && hibernatesOnMemoryPressure(moment.view, id),
-  );
+  const measured = hosts.filter(({ id, memory }) => memory && moment.view.isHeard(id));
   for (const { id, memory } of measured.sort((a, b) => b.memory!.at - a.memory!.at)) {
+    const mayPark: ParkingCandidate[] = [];
     const pool = pools.get(memory!.pool) ?? {
       ...memory!,
-      ...(isParkingAwaited && { toPark: [] }),
+      ...(parksInSpareMemory && { mayPark }),
+      ...(isParkingAwaited && { toPark: mayPark }),
       candidates: [],
+      staying: [],
     };
     pools.set(memory!.pool, pool);
     poolOf.set(id, pool);
@@ -109,7 +149,8 @@ function poolsOf(kernels: readonly LiveKernel[], hosts: readonly LiveHost[], mom
     for (const { user, memoryMb, limits } of memory!.users ?? []) {
       const totalMb = limits.memoryMb;
       const availableMb = Math.max(0, totalMb - memoryMb);
-      if (totalMb > 0) pools.set(`${id} ${user}`, { totalMb, availableMb, candidates: [] });
+      if (totalMb > 0)
+        pools.set(`${id} ${user}`, { totalMb, availableMb, candidates: [], staying: [] });
     }
   }
   for (const kernel of kernels)
@@ -121,15 +162,11 @@ function poolsOf(kernels: readonly LiveKernel[], hosts: readonly LiveHost[], mom
   return [...pools.values()];
 }
 
-/**
- * Whether a cell waits for GPUs, or has just run out of GPU memory and is likely to be repeated, on
- * a site whose parking is limited only by spare memory.
- */
+/** Whether a cell waits for GPUs, or has just run out of GPU memory and is likely to be repeated. */
 function awaitsParking(
   kernels: readonly LiveKernel[],
   { view: { core }, dateMs }: Moment,
 ): boolean {
-  if (!core.config.parking || core.config.parkedMb >= 0) return false;
   return core.queue.size > 0 || kernels.some((each) => hasJustFailed(each, dateMs));
 }
 
@@ -138,18 +175,22 @@ function hasJustFailed({ cellQueue: line, activity }: LiveKernel, dateMs: number
 }
 
 function addProcess(pool: Pool, kernel: LiveKernel, replica: ReplicaRecord, moment: Moment): void {
-  const { host, position, rest, ready } = replica;
+  const { host, position, rest, ready, pageOut } = replica;
   const { now, dateMs, view } = moment;
   pool.isGrowing ||= kernel.running?.executor === replica.member;
   if (rest.isCold && (rest.endingSince !== undefined || now - (rest.endedAt ?? 0) < SETTLE_MS))
     pool.availableMb += rest.freesMb ?? 0;
+  const pagedAgoMs = now - (pageOut?.endedAt ?? now);
+  const isPaging = pageOut !== undefined && pagedAgoMs < SETTLE_MS;
+  if (isPaging) pool.availableMb += pageOut.mb;
+  if (isPaging && pool.swapFreeMb !== undefined) pool.swapFreeMb -= pageOut.mb;
   const kept = position?.kept;
   // A process that can be parked is stuck only for lack of host memory.
   const isOnlyWay = kept?.state === 'stuck' && !kernel.isNeeded;
   if (kept?.canPark && kept.state !== 'parked' && !hasJustFailed(kernel, dateMs))
-    pool.toPark?.push({ mb: kept.keptMb, isOnlyWay });
+    pool.mayPark?.push({ mb: kept.keptMb, isOnlyWay });
   const mb = position?.memoryMb;
-  if (mb === undefined || !ready || kernel.isRetained || cannotHibernate(kernel)) return;
+  if (mb === undefined || !ready || kernel.isRetained || isPaging) return;
 
   const isFront = replica === kernel.servingReplica();
   const isPending = kernel.isUnverified && kernel.report.verification === 'pending';
@@ -157,21 +198,25 @@ function addProcess(pool: Pool, kernel: LiveKernel, replica: ReplicaRecord, mome
   // A verification that is already running is included in the host's reported memory use.
   const awaitsRoom = isFront && isPending && !hasStandby && !position!.isVerifying;
   const verifyMb = position!.verifyMb ?? mb;
+  const cannotVerify = awaitsRoom && verifyMb > pool.availableMb;
+  const idleMs = dateMs - kernel.activity.lastActivityMs;
+  const process = { kernel, host, replica, mb, idleMs };
+
+  const mustStay =
+    kernel.unsavedStateText !== '' || hasVariablesOnlyInProcess(kernel) || cannotVerify;
+  const wasPaged =
+    pageOut?.usedMs === kernel.activity.lastActivityMs && pagedAgoMs < PAGE_OUT_AGAIN_MS;
+  if (isFront && mustStay && !wasPaged && !kernel.isNeeded && !position!.isVerifying)
+    pool.staying.push({ ...process, keepLevel: PINNED });
+  if (cannotHibernate(kernel) || !hibernatesOnMemoryPressure(view, host)) return;
 
   // Verification needs either the standbys, or room for a second process.
-  if (isPending && (!isFront || (awaitsRoom && verifyMb > pool.availableMb))) return;
+  if (isPending && (!isFront || cannotVerify)) return;
   const isBeingVerified =
     isPending && (kernel.life.relief?.keepLevel ?? STANDBYS_ONLY_KEEP_LEVEL) >= 0;
   const hasRefused = now < kernel.life.sleepAgainAt && !isBeingVerified;
   const isMoving = (view.core.sessions[kernel.session]?.migrations.length ?? 0) > 0;
   if (kernel.isNeeded || hasRefused || isMoving) return;
   const ownLevel = unsavedStateText(kernel.report) === '' ? maxPinKeepLevel(kernel.report) : PINNED;
-  const idleMs = dateMs - kernel.activity.lastActivityMs;
-  pool.candidates.push({
-    kernel,
-    host,
-    mb,
-    idleMs,
-    keepLevel: isFront ? ownLevel : STANDBYS_ONLY_KEEP_LEVEL,
-  });
+  pool.candidates.push({ ...process, keepLevel: isFront ? ownLevel : STANDBYS_ONLY_KEEP_LEVEL });
 }

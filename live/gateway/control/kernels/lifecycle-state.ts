@@ -37,6 +37,8 @@ export interface ReplicaRecord {
   /** Raft log index that the replica must have applied before a heartbeat can mark it as ready */
   readyFrom: number;
   readonly rest: ReplicaHibernation;
+  /** the latest request to move the process's memory to swap */
+  pageOut?: PageOut;
   /** the latest process that the host has announced to this gateway as ready */
   announcedPid?: number;
   position: ReplicaHeartbeat | undefined;
@@ -68,6 +70,14 @@ export interface ReplicaHibernation {
   refusal?: NbosError | undefined;
   /** when the replica was last woken from hibernation, in ms on the monotonic clock */
   wokenAt: number;
+}
+
+interface PageOut {
+  /** the memory that is expected to leave RAM, and after `endedAt` the memory that has */
+  mb: number;
+  endedAt?: number;
+  /** the kernel's `lastActivityMs` at the request; any later use may bring the memory back */
+  readonly usedMs: number;
 }
 
 /** A container that the scheduler wants a replica in. */

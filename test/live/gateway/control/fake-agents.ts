@@ -100,7 +100,9 @@ export class FakeAgents {
   /** by 'HOST KERNEL': what heartbeats say that a process keeps of the host's GPUs */
   readonly kept = new Map<string, IdleGpuState>();
   /** the one machine that all hosts run on; without it, hosts report no memory */
-  memory: { totalMb: number; otherMb: number; processMb: number } | undefined;
+  memory: { totalMb: number; otherMb: number; processMb: number; swapMb?: number } | undefined;
+  /** by kernel: the MB of its process that are in swap */
+  readonly paged = new Map<string, number>();
   /** by kernel, what the check before its process ends will find */
   readonly lastChecks = new Map<string, SavedStateReport>();
   /** what heartbeats say of processes that are starting; '' for nothing */
@@ -314,7 +316,8 @@ export class FakeAgents {
           if (startFailure !== '' && report.process === 'starting')
             return { ...report, process: 'dead' as const, startFailure };
           const isMeasured = this.memory !== undefined && report.process === 'ready';
-          const size = isMeasured && { memoryMb: this.memory!.processMb };
+          const pagedMb = this.paged.get(report.kernel) ?? 0;
+          const size = isMeasured && { memoryMb: this.memory!.processMb - pagedMb };
           return { ...report, ...size };
         });
         const memory = this.memory && {
@@ -322,6 +325,7 @@ export class FakeAgents {
             pool: '',
             totalMb: this.memory.totalMb,
             availableMb: this.availableMb(),
+            ...(this.memory.swapMb && { swapFreeMb: this.memory.swapMb - this.#pagedMb() }),
             ...(this.users && { users: this.users() }),
           },
         };
@@ -343,7 +347,12 @@ export class FakeAgents {
   availableMb(): number {
     const { totalMb, otherMb, processMb } = this.memory!;
     const all = [...this.groups.values()].flatMap(({ members }) => [...members.values()]);
-    return totalMb - otherMb - processMb * all.filter(({ process }) => process === 'ready').length;
+    const running = all.filter(({ process }) => process === 'ready').length;
+    return totalMb - otherMb - processMb * running + this.#pagedMb();
+  }
+
+  #pagedMb(): number {
+    return [...this.paged.values()].reduce((sum, mb) => sum + mb, 0);
   }
 
   #helloOf(host: string): AgentHello {
@@ -414,6 +423,11 @@ export class FakeAgents {
         if (found && maxPinKeepLevel(found) > (request.keepLevel ?? Infinity)) return found;
         this.#rest(request.kernel, request.member);
         return undefined;
+      }
+      case 'page-out': {
+        const { processMb, swapMb = 0 } = this.memory!;
+        this.paged.set(request.kernel, Math.min(processMb, swapMb - this.#pagedMb()));
+        return this.paged.get(request.kernel);
       }
       case 'fork-replica':
         return forkedState(this.groups.get(request.kernel)!.log, request);

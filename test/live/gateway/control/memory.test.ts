@@ -1,5 +1,6 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { NbosError } from '../../../../core/errors.ts';
 import { chooseEvictions } from '../../../../live/gateway/control/hosts/memory-eviction.ts';
 import { hostStatus } from '../../../../live/gateway/control/hosts/status.ts';
 import type { SavedStateReport } from '../../../../live/protocol/wire/messages.ts';
@@ -130,6 +131,84 @@ for (const demand of ['waits for a parking', 'has run out of GPU memory'])
     await pause(10_000);
     assert.is(asleep(), '100');
   });
+
+const paged = (): string =>
+  [...kit.controlPlane.table].map(({ id }) => Number(kit.agents.paged.has(id))).join('');
+
+/** A notebook in use, whose process holds all GPUs and can leave them only by parking. */
+async function gpuHolder(keptMb: number) {
+  const holder = await notebook(0, SOCKET);
+  const cards = Array.from({ length: kit.agents.gpus }, (_, gpu) => gpu);
+  const kept = { state: 'stuck', cards, keptMb, canPark: true, canRestart: false } as const;
+  kit.agents.kept.set(`h1 ${holder.id}`, kept);
+  return holder;
+}
+
+for (const limits of [{}, { keepAwakeDays: 0 }])
+  scenario(
+    `notebooks that must stay go to swap before parking lacks RAM, with ${JSON.stringify(limits)}`,
+    { limits },
+    async () => {
+      kit.agents.memory!.swapMb = 5_000;
+      await notebook(5, SOCKET);
+      const oldest = await notebook(30, caveat('changed'));
+      await notebook(20, SOCKET);
+      await notebook(40);
+      await gpuHolder(700);
+      await leave(1_700);
+      assert.is(paged(), '00000', 'parking fits');
+      await leave(1_200);
+      assert.equal([paged(), asleep()], ['01100', '00000']);
+      kit.agents.kept.clear();
+      await pause(1_000);
+      assert.not.match(await oldest.run(), 'NotebookOS');
+    },
+  );
+
+scenario('swap makes up for what hibernation does not free for a waiting cell', {}, async () => {
+  kit.agents.memory!.swapMb = 5_000;
+  await notebook(5);
+  await notebook(5, SOCKET);
+  await gpuHolder(700);
+  const waiter = await notebook(0);
+  await leave(1_200);
+  assert.equal([paged(), asleep()], ['0000', '0000'], 'swap alone would not be enough');
+  new Client('w').attach(kit.controlPlane, waiter.id).run('%%gpus 1\nprint 1');
+  await pause(10_000);
+  assert.equal([paged(), asleep()], ['0100', '1000']);
+});
+
+scenario('swap comes before a loss, for as long as it has room', {}, async () => {
+  kit.agents.memory!.swapMb = 310;
+  await notebook(90, caveat('changed'));
+  await notebook(80, caveat('changed'));
+  const busy = await notebook(0);
+  new Client('b').attach(kit.controlPlane, busy.id).run('# nbos: gpus=0\nhang');
+  await leave(100);
+  assert.equal([paged(), asleep()], ['100', '000']);
+  await leave(100);
+  assert.equal([paged(), asleep()], ['100', '010']);
+});
+
+scenario('a process that stays in RAM is tried again only after its next use', {}, async () => {
+  kit.agents.memory!.swapMb = 5_000;
+  const { run, idle, notify } = await notebook(90, SOCKET);
+  const request = kit.agents.request.bind(kit.agents);
+  let tries = 0;
+  kit.agents.request = async (host, asked) => {
+    if (asked.t !== 'page-out') return request(host, asked);
+    tries++;
+    throw new NbosError('change-refused', 'its threads are at work');
+  };
+  await leave(900);
+  await pause(30_000);
+  assert.is(tries, 1);
+  assert.match(await run(), 'could not hibernate while h1 was short of memory');
+  notify(SOCKET);
+  idle(5);
+  await pause(10_000);
+  assert.is(tries, 2);
+});
 
 scenario('on a fixed host, time alone ends no process', {}, async () => {
   await notebook(400 * DAY_MINUTES);

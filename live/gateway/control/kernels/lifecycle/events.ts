@@ -32,6 +32,7 @@ export type ReplicaNotice = Extract<
 export type LifecycleEffectResult = { error?: NbosError } & (
   | { kind: 'founded' | 'started'; replica: ReplicaRecord }
   | { kind: 'rest-ended'; replica: ReplicaRecord; answer?: AnswerTo<'rest-replica'> }
+  | { kind: 'paged-out'; replica: ReplicaRecord; answer?: AnswerTo<'page-out'> }
   | { kind: 'store-checked'; replica: ReplicaRecord; answer?: AnswerTo<'stored-kernel'> }
   | { kind: 'woken'; replica: ReplicaRecord; container: number }
   | { kind: 'changed' | 'change-due'; change: PendingMemberChange }
@@ -64,6 +65,8 @@ export type LifecycleEvent =
   | { kind: 'sleep-withdrawn' }
   /** The host is short of memory, and asks this kernel to free its memory; see `Life.relief`. */
   | { kind: 'memory-needed'; host: string; keepLevel: number }
+  /** The replica's host needs `mb` of the memory of a process that must stay. */
+  | { kind: 'swap-needed'; replica: ReplicaRecord; mb: number }
   /** The host would need this kernel's memory, but a pin keeps the kernel awake. */
   | { kind: 'memory-withheld'; host: string }
   | { kind: 'shut-down'; isFinal: boolean; loss?: string }

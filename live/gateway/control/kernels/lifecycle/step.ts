@@ -1,3 +1,4 @@
+import { HOST_ANSWER_TIMEOUT_MS, MAX_PAGE_OUT_MS } from '../../../../protocol/limit-definitions.ts';
 import {
   metaUpdateEntryOf,
   UNFINISHED_FORK_SESSION_TYPE,
@@ -16,7 +17,7 @@ import {
   handleResetApplied,
   handleUnreportedReplica,
 } from './agent-events.ts';
-import { type LifecycleContext, notifyScheduler } from './context.ts';
+import { type LifecycleContext, notifyScheduler, requestFromHost } from './context.ts';
 import type { LifecycleEffect, LifecycleEvent, LifecycleEventOf } from './events.ts';
 import { hasLogOnLiveHost, isWorthRetaining } from './hibernation-checks.ts';
 import {
@@ -74,6 +75,17 @@ const HANDLERS: {
   },
   'memory-withheld': ({ kernel }, { host }) =>
     kernel.notices.stayedAwake(kernel.unsavedStateText, host),
+  'swap-needed': (context, { replica, mb }) => {
+    const { id: kernel, activity } = context.kernel;
+    replica.pageOut = { mb, usedMs: activity.lastActivityMs };
+    const request = { t: 'page-out', kernel, member: replica.member } as const;
+    const withinMs = MAX_PAGE_OUT_MS + HOST_ANSWER_TIMEOUT_MS;
+    requestFromHost(context, replica.host, request, { kind: 'paged-out', replica }, withinMs);
+  },
+  'paged-out': ({ now, effects }, { replica, answer: mb = 0 }) => {
+    Object.assign(replica.pageOut!, { mb, endedAt: now });
+    effects.push({ kind: 'log', level: 'info', text: `${mb} MB of an idle kernel went to swap` });
+  },
   'rest-ended': handleHibernateResult,
   verified: (context, event) => {
     handleVerificationResult(context, event);
