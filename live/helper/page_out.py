@@ -6,6 +6,7 @@ except that their next use of a page is slower. Needs Linux 5.10 and CAP_SYS_NIC
 
 import ctypes
 import errno
+import glob
 import os
 import re
 import sys
@@ -17,9 +18,9 @@ SYS_PROCESS_MADVISE = 440
 MADV_PAGEOUT = 21
 # A process cannot change its mappings during a call, so each call is kept short.
 CHUNK_BYTES = 2 ** 28
-# Processes that use more of a CPU than this would read their pages back at once.
-MAX_CPU_SHARE = 0.1
-SAMPLE_SECONDS = 1
+# Processes that want a CPU in most samples would read their pages back at once.
+SAMPLES = 10
+SAMPLE_SECONDS = 0.1
 # Private mappings without a file. The helper tells shared memory by its pages that are present.
 ANONYMOUS = re.compile(r'^(\w+)-(\w+) ...p \w+ \S+ 0 .*\n(?:.*\n)*?Rss: +(\d+)', re.MULTILINE)
 
@@ -33,23 +34,24 @@ def syscall(*arguments):
     return result
 
 
-def read(pid, name):
+def read(path):
     """A file of /proc, or '' if the process has ended."""
     try:
-        with open(f'/proc/{pid}/{name}', errors='replace') as file:
+        with open(path, errors='replace') as file:
             return file.read()
     except (FileNotFoundError, ProcessLookupError):
         return ''
 
 
-def cpu_seconds(pids):
-    fields = (read(pid, 'stat').rpartition(')')[2].split()[11:15] for pid in pids)
-    return sum(int(ticks) for each in fields for ticks in each) / os.sysconf('SC_CLK_TCK')
+def wants_cpu(pids):
+    time.sleep(SAMPLE_SECONDS)
+    threads = (path for pid in pids for path in glob.glob(f'/proc/{pid}/task/*/stat'))
+    return any(read(path).rpartition(')')[2].startswith(' R') for path in threads)
 
 
 def page_out(pid):
     process = syscall(SYS_PIDFD_OPEN, pid, 0)
-    for first, last, resident_kb in ANONYMOUS.findall(read(pid, 'smaps')):
+    for first, last, resident_kb in ANONYMOUS.findall(read(f'/proc/{pid}/smaps')):
         if resident_kb == '0':
             continue
         end = int(last, 16)
@@ -65,9 +67,7 @@ def page_out(pid):
 
 
 def main(pids):
-    before = cpu_seconds(pids)
-    time.sleep(SAMPLE_SECONDS)
-    if cpu_seconds(pids) - before > MAX_CPU_SHARE * SAMPLE_SECONDS:
+    if sum(wants_cpu(pids) for _ in range(SAMPLES)) > SAMPLES / 2:
         sys.exit('its threads or child processes are at work')
     for pid in pids:
         try:
