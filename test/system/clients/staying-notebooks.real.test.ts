@@ -152,7 +152,9 @@ check('idle notebooks are hibernated and shut down together, and Ann is told', a
   const spared = await open('ann/spared.ipynb', 'y = 1');
   const wanted = { action: 'shut-down', kernels: [spared.id], idleDays: 0 };
   assert.is((await fetchAsAnn('/nbos/idle-kernels', wanted)).status, 403);
-  await rowOf('ann/spared.ipynb').getByText('Idle').waitFor();
+  await table()
+    .getByRole('row', { name: /spared.*Idle.* [1-9]\d+ B/ })
+    .waitFor();
   const dialog = admin.getByRole('dialog');
   const select = async (): Promise<void> => {
     await button('Select idle notebooks').click();

@@ -19,6 +19,18 @@ test('a cell runs once and its state reaches every standby', async () => {
   await world.close();
 });
 
+test("a report tells the next gateway when the latest cell has ended, for the kernel's idle time", async () => {
+  const world = await started();
+  const { replica } = world.hosts[0]!;
+  const start = { ...startOf(0, 1, nextEpoch(), 1), startedAt: 5_000 };
+  void replica!.propose([submitOf(0, 'x=1'), start]);
+  await world.run(20_000, () => decisionOf(world, 0) !== undefined);
+  const { timings } = decisionOf(world, 0) as { timings: { runMs: number } };
+  assert.ok(timings.runMs > 0);
+  assert.is(replica!.report().activeAt, 5_000 + timings.runMs);
+  await world.close();
+});
+
 test('cells move between hosts with their variables', async () => {
   const world = await started();
   for (let cell = 0; cell < 12; cell++)
