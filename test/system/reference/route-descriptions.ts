@@ -212,7 +212,7 @@ const KERNELS: Descriptions = {
   },
   'POST /nbos/kernels/{id}/sleep': {
     summary:
-      "Hibernate; 409 if refused. With `Prefer: respond-async`, 202 at once, and the kernel's `hibernation` in the status has the progress",
+      "Hibernate; 409 if refused. With `Prefer: respond-async`, 202 at once, and the kernel's `hibernation` in the status has the progress. Otherwise it waits",
     status: 204,
     body: admin.HIBERNATE_BODY,
   },
