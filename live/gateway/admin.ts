@@ -236,7 +236,7 @@ export class GatewayAdmin {
         }),
       ...this.#shortage(kernel),
       gpus: (dynamicRequests ? defaultCellResources(meta) : meta.need).gpuMillis / 1000,
-      idleMs: kernel.idleMs,
+      idleMs: kernel.idleMsAt(Date.now()),
       ...(kernel.isHibernatedOrArchived && kernel.life.slept && { slept: kernel.life.slept }),
       ...(hibernation && { hibernation }),
       ...(isPagedOut && { pagedOutMb: mb }),

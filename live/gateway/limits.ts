@@ -5,7 +5,9 @@ import {
   LONG_DURATION_BOUNDS,
   limitDefaultsOf,
   limitsToOptions,
+  MAX_LAST_SAVE_MS,
   MAX_MIGRATION_TIMEOUT_MS,
+  MAX_PAGE_OUT_MS,
   ZERO_ALLOWED_BOUNDS,
 } from '../protocol/limit-definitions.ts';
 import { DEFAULT_GRACE_PERIOD } from '../protocol/log/silent-host-grace.ts';
@@ -48,6 +50,10 @@ const SLEEP = {
 
   /** Idle processes that one host stops concurrently. */
   sleepsAtOnce: 4,
+  /** Timeout of a request that waits for a process's last save. */
+  lastSaveMs: MAX_LAST_SAVE_MS,
+  /** Timeout of a request to page a process out. */
+  pageOutMs: MAX_PAGE_OUT_MS + HOST_ANSWER_TIMEOUT_MS,
 } as const;
 
 const GATEWAY = {

@@ -1,14 +1,14 @@
 import { notebookStateText } from '../../../core/status/state-labels.ts';
-import { lossesAndCaveats } from '../log/reasons-to-keep-process.ts';
+import { lossesAndCaveats, withoutLeftovers } from '../log/reasons-to-keep-process.ts';
 import type { KernelStatus, SystemStatus } from './admin-types.ts';
 import type { SavingState } from './saving-status.ts';
 
 /** What a restart of the agent would mean for a kernel whose process is in that state. */
-const AT_RESTART: Record<SavingState, 'safe' | 'too-early' | 'loss'> = {
-  saved: 'safe',
-  caveats: 'loss',
-  unverified: 'safe',
-  incomplete: 'safe',
+const AT_RESTART: Record<SavingState, 'by-pins' | 'too-early' | 'loss'> = {
+  saved: 'by-pins',
+  caveats: 'by-pins',
+  unverified: 'by-pins',
+  incomplete: 'by-pins',
   verifying: 'too-early',
   lagging: 'too-early',
   pinned: 'loss',
@@ -99,9 +99,14 @@ export function kernelRiskOfHostStop(kernel: KernelStatus, host: string): Obstac
   if (!isExecutor || here.pid === 0 || saving === undefined) return undefined;
   if (AT_RESTART[saving.state] === 'too-early')
     return obstacle(`is being saved and verified (${saving.reason})`);
-  // The status names only its worst state, and a harmless one can hide a pin.
-  const lost = AT_RESTART[saving.state] === 'loss' ? saving.reason : lossesAndCaveats(kernel)[0];
-  if (lost === undefined) return undefined;
+  // The status names only its worst state, which can hide a pin, or be due to leftovers alone.
+  const lasting = withoutLeftovers(kernel);
+  const lost = AT_RESTART[saving.state] === 'loss' ? saving.reason : lossesAndCaveats(lasting)[0];
+  if (lost === undefined && lasting === kernel) return undefined;
+  if (lost === undefined)
+    return obstacle(
+      `has leftovers, which give way ten minutes after their last use (${lossesAndCaveats(kernel)[0]})`,
+    );
   const { text } = obstacle(`has state that is not saved (${lost})`);
   return { text, isLasting: true, staying: kernel };
 }

@@ -79,4 +79,12 @@ test('a pin counts although the status names something else, until its process e
   assert.match(told, /^waiting: .* is hibernating.*\nsafe$/);
 });
 
+test('a drain waits for leftovers, but not for a caveat beside them', async () => {
+  const saving = { state: 'caveats', reason: 'loss: graph' };
+  const graph = { saving, pinned: ['loss: graph'], pinKinds: ['graph'] };
+  assert.match(await waitThrough([...Array(10).fill(graph), {}]), /^waiting: .*leftovers.*\nsafe$/);
+  const both = { saving, pinned: ['loss: graph', 'm: edited'], pinKinds: ['graph', 'changed'] };
+  assert.match(await waitThrough([both]), /^change-refused: .*m: edited/);
+});
+
 test.run();

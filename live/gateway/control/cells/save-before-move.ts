@@ -1,7 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../../core/errors.ts';
 import { buildStreamNote } from '../../../protocol/jupyter/user-notes.ts';
-import { MAX_LAST_SAVE_MS } from '../../../protocol/limit-definitions.ts';
 import {
   unsavedCellsText,
   withoutLeftovers,
@@ -124,7 +123,7 @@ export class SaveBeforeMove {
     const until = performance.now() + limits.restoreMs;
     for (; ; await sleep(AGAIN_MS, undefined, { signal: over }))
       try {
-        return await links.request(host, request, MAX_LAST_SAVE_MS);
+        return await links.request(host, request, limits.lastSaveMs);
       } catch (error) {
         if ((error as NbosError).code !== 'link-lost' || performance.now() > until) throw error;
       }

@@ -72,7 +72,7 @@ export class IdleBatch {
     if (kernel === undefined || kernel.isRetained) return 'it is not open';
     if (kernel.isDeletedOrHandedOver) return 'the gateway is shutting down';
     if (kernel.isJob) return 'it is a job or a terminal';
-    const idleMs = kernel.isNeeded ? 0 : kernel.idleMs;
+    const idleMs = kernel.isNeeded ? 0 : kernel.idleMsAt(Date.now());
     if (idleMs <= idleDays * MINUTES_PER_DAY * MINUTE_MS) return 'it was used meanwhile';
     if (action === 'shut-down') await kernels.remove(id, false, '', by);
     else if (!kernel.isHibernatedOrArchived) await kernels.hibernate(kernel, true, by);

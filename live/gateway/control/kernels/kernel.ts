@@ -214,8 +214,8 @@ export class LiveKernel {
   }
 
   /** The time since the kernel was last used. */
-  get idleMs(): number {
-    return this.cells.size > 0 ? 0 : Math.max(0, Date.now() - this.activity.lastActivityMs);
+  idleMsAt(dateMs: number): number {
+    return this.cells.size > 0 ? 0 : Math.max(0, dateMs - this.activity.lastActivityMs);
   }
 
   /** Whether the kernel is hibernated or archived, and nothing needs it. */

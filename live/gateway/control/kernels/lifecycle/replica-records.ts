@@ -1,5 +1,4 @@
 import type { NbosError } from '../../../../../core/errors.ts';
-import { MAX_LAST_SAVE_MS } from '../../../../protocol/limit-definitions.ts';
 import type { KernelReport } from '../../../../protocol/wire/messages.ts';
 import type { KernelWithMutableLifecycle } from '../kernel.ts';
 import type { ReplicaRecord } from '../lifecycle-state.ts';
@@ -140,7 +139,7 @@ export function timeoutBehindSaveMs(
   { member }: ReplicaRecord,
 ): number {
   const isSaving = member === kernel.executor && kernel.isFallingAsleep && !kernel.isPerCell;
-  return isSaving ? MAX_LAST_SAVE_MS : view.limits.startMs;
+  return isSaving ? view.limits.lastSaveMs : view.limits.startMs;
 }
 
 /**

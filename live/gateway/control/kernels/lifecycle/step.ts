@@ -1,4 +1,3 @@
-import { HOST_ANSWER_TIMEOUT_MS, MAX_PAGE_OUT_MS } from '../../../../protocol/limit-definitions.ts';
 import {
   metaUpdateEntryOf,
   UNFINISHED_FORK_SESSION_TYPE,
@@ -79,7 +78,7 @@ const HANDLERS: {
     const { id: kernel, activity } = context.kernel;
     replica.pageOut = { mb, usedMs: activity.lastActivityMs };
     const request = { t: 'page-out', kernel, member: replica.member } as const;
-    const withinMs = MAX_PAGE_OUT_MS + HOST_ANSWER_TIMEOUT_MS;
+    const withinMs = context.view.limits.pageOutMs;
     requestFromHost(context, replica.host, request, { kind: 'paged-out', replica }, withinMs);
   },
   'paged-out': ({ now, effects }, { replica, answer: mb = 0 }) => {
