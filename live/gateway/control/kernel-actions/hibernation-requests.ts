@@ -7,7 +7,7 @@ import type { LiveKernel } from '../kernels/kernel.ts';
 import type { LifecycleView } from '../kernels/lifecycle/context.ts';
 import type { LifecycleEvent } from '../kernels/lifecycle/events.ts';
 import { whyNotHibernate } from '../kernels/lifecycle/hibernation-checks.ts';
-import { untoldAccepting } from '../kernels/untold-losses.ts';
+import { untoldAccepting } from '../kernels/lifecycle/untold-losses.ts';
 
 /** Follows a person's request to hibernate a kernel, until the process has ended or stays. */
 

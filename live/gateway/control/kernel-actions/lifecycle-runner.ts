@@ -18,7 +18,6 @@ import type {
   LifecycleEvent,
 } from '../kernels/lifecycle/events.ts';
 import { stepLifecycle } from '../kernels/lifecycle/step.ts';
-import { untoldAccepting } from '../kernels/lifecycle/untold-losses.ts';
 import type { ReplicaRecord } from '../kernels/lifecycle-state.ts';
 import type { ArchivedKernels } from './archived-kernels.ts';
 import { type HibernationAsker, hibernateOnRequest } from './hibernation-requests.ts';

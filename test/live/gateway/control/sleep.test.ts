@@ -238,8 +238,11 @@ scenario(
     await until(() => kernel.cells.size === 0, 'it is idle');
     const unreplicated = [{ name: 'y', reason: 'graph' }];
     Object.assign(kernel.report, { unreplicated, pinned: ['y: graph'], pinKinds: ['graph'] });
-    assert.throws(() => kit.controlPlane.lifecycle.hibernate(kernel, false, false), /y: graph/);
-    await kit.controlPlane.lifecycle.hibernate(kernel, true, false);
+    assert.throws(
+      () => kit.controlPlane.lifecycle.hibernate(kernel, false, { by: 'root' }),
+      /y: graph/,
+    );
+    await kit.controlPlane.lifecycle.hibernate(kernel, true, { by: 'root' });
     await asleep(id);
     assert.is.not(kernel.saving.state, 'pinned');
   },
