@@ -6,9 +6,12 @@ still runs with the object, waits for it, or could not be told.
 
 import contextlib
 import contextvars
+import copyreg
+import gc
 import os
 import stat
 import sys
+import threading
 from typing import Any
 
 from ..buffers.memory import PICKLE_PROTOCOL
@@ -38,10 +41,24 @@ def owned_lock_again(lock):
     return make_lock, ('RLock', lock._is_owned())
 
 
-def local_again(local):
-    if full_name(type(local)) != '_thread._local':
+def local_again(local: Any) -> 'tuple | None':
+    """Saves the main thread's data. Other threads run a subclass's `__init__` at their first use."""
+    cls = type(local)
+    if threading.current_thread() is not threading.main_thread():
         return None
-    return make_local, (), dict(vars(local)), None, None, set_plain
+    if cls is threading.local:
+        return make_local, (), dict(vars(local)), None, None, set_plain
+    if cls.__new__ is not threading.local.__new__ or any(
+            vars(base).get('__slots__') for base in cls.__mro__):
+        return None
+    # Only the garbage collector shows the constructor's arguments and the data of each thread.
+    parts = gc.get_referents(local)
+    [arguments] = [each for each in parts if type(each) is tuple]
+    *keywords, of_threads = [each for each in parts if type(each) is dict]
+    if len(of_threads) != 1 or vars(local) is not next(iter(of_threads.values())):
+        return None
+    made = (cls, arguments, keywords[-1] if keywords else {})
+    return copyreg.__newobj_ex__, made, dict(vars(local)), None, None, set_plain
 
 
 def as_it_is(obj):
