@@ -1,5 +1,5 @@
-import { readdirSync, readFileSync } from 'node:fs';
-import { join, parse, resolve } from 'node:path';
+import { cpSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { join, parse } from 'node:path';
 import { PROJECT_ROOT } from '../../support/skip.ts';
 
 /** A notebook as a text file: each cell begins with a line `# %%`. */
@@ -9,6 +9,7 @@ export interface Notebook {
 }
 
 export const FOLDER = join(PROJECT_ROOT, 'test/system/notebooks');
+export const CELL_MS = 600_000;
 
 export function cellsOf(text: string): string[] {
   const cells = text
@@ -25,14 +26,28 @@ function codeCellsOf(json: string): string[] {
 }
 
 /** The notebooks in a folder whose names contain one of the words; all without words. */
-export function notebooks(words: readonly string[], set = 'cells'): Notebook[] {
-  const folder = resolve(FOLDER, set);
+export function notebooks(
+  words: readonly string[],
+  folder = join(FOLDER, 'cells'),
+  extension: '.py' | '.ipynb' = '.py',
+): Notebook[] {
   return readdirSync(folder)
     .sort()
     .map((file) => parse(file))
+    .filter(({ ext }) => ext === extension)
     .filter(({ name }) => words.length === 0 || words.some((word) => name.includes(word)))
-    .map(({ name, base, ext }) => {
+    .map(({ name, base }) => {
       const text = readFileSync(join(folder, base), 'utf8');
-      return { name, cells: ext === '.ipynb' ? codeCellsOf(text) : cellsOf(text) };
+      return { name, cells: extension === '.ipynb' ? codeCellsOf(text) : cellsOf(text) };
     });
+}
+
+/** Removes what the last notebook wrote, and copies the files of `folder` in, if one is given. */
+export function resetWorkspace(workspace: string, folder: string | undefined): void {
+  // `.nbos` is the system's own.
+  for (const file of readdirSync(workspace).filter((each) => each !== '.nbos'))
+    rmSync(join(workspace, file), { recursive: true, force: true });
+  // Links are followed, so that no notebook writes to the original files.
+  for (const file of folder ? readdirSync(folder).filter((each) => each !== '.nbos') : [])
+    cpSync(join(folder!, file), join(workspace, file), { recursive: true, dereference: true });
 }

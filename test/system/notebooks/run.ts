@@ -1,18 +1,20 @@
-import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join, resolve } from 'node:path';
+import { join } from 'node:path';
 import { StockServer } from '../../bench/live-peers.ts';
 import { PROJECT_ROOT } from '../../support/skip.ts';
 import { NotebookClient } from '../e2e/notebook-client.ts';
 import { System } from '../e2e/system.ts';
 import { type Difference, differences, firstLines, type Known, knownIn } from './compare.ts';
-import { FOLDER, type Notebook, notebooks } from './notebook.ts';
+import { endingsText, measureEndings } from './endings.ts';
+import { CELL_MS, FOLDER, type Notebook, notebooks, resetWorkspace } from './notebook.ts';
 import { type Shown, shownBy } from './shown.ts';
 
 /**
  * `npm run test:notebooks [-- WORDS]`: runs notebooks on a plain ipykernel and on a system that
  * runs each cell on another host than the one before, and says which cells show something else.
  * `--training` takes the notebooks of training/, and `--from=DIR` the .ipynb files of a folder.
+ * With `--from` alone, the comparison follows the figures of endings.ts.
  * With `--stay` no kernel moves, for comparing times. With `--hibernate` the system has one host,
  * and each kernel tries to hibernate after every cell, or with `--hibernate=N` after every Nth cell
  * and the last.
@@ -28,7 +30,6 @@ const MOVES = !HIBERNATES && !WORDS.includes('--stay');
 const ENVIRONMENT = IS_TRAINING ? 'training' : 'notebooks';
 const PYTHON =
   process.env['NBOS_NOTEBOOKS_PYTHON'] ?? join(PROJECT_ROOT, '.cache', ENVIRONMENT, 'bin/python');
-const CELL_MS = 120_000;
 
 /** A kernel on one of the two sides. */
 interface Kernel {
@@ -49,9 +50,7 @@ class Side {
   }
 
   async run({ name, cells }: Notebook): Promise<Shown[]> {
-    // `.nbos` is the system's own.
-    for (const file of readdirSync(this.#workspace).filter((each) => each !== '.nbos'))
-      rmSync(join(this.#workspace, file), { recursive: true, force: true });
+    resetWorkspace(this.#workspace, FROM);
     const kernel = await this.#open(name);
     const shown: Shown[] = [];
     const from = performance.now();
@@ -208,7 +207,17 @@ async function run(words: readonly string[]): Promise<boolean> {
     console.error(`There is no ${PYTHON}: .ci/install ${ENVIRONMENT} makes it.`);
     return false;
   }
-  const all = notebooks(words, FROM ? resolve(FROM) : IS_TRAINING ? 'training' : 'cells');
+  const all = FROM
+    ? notebooks(words, FROM, '.ipynb')
+    : notebooks(words, join(FOLDER, IS_TRAINING ? 'training' : 'cells'));
+  if (all.length === 0) {
+    console.error(`No notebook was found${words.length > 0 ? ` for ${words.join(', ')}` : ''}.`);
+    return false;
+  }
+  if (FROM && MOVES) {
+    console.log(`\n${endingsText(await measureEndings(all, FROM, PYTHON))}\n`);
+    console.log('Comparing with a plain ipykernel, with a move before every cell:');
+  }
   const known = knownIn(readFileSync(join(FOLDER, 'README.md'), 'utf8'));
   const { found, notes, moves, sleeps, seconds } = await compared(all, known);
   const cells = all.reduce((sum, each) => sum + each.cells.length, 0);
