@@ -104,7 +104,15 @@ def serve_forks(connection, folder, libraries, is_plain, unwatched):
     from IPython.core.interactiveshell import InteractiveShell
     from traitlets.config import Config
 
-    shell = InteractiveShell.instance(config=Config(HistoryManager={'enabled': False}))
+    config, shell_class = Config(HistoryManager={'enabled': False}), InteractiveShell
+    if os.environ.get('NBOS_TEST_WIDGETS'):
+        # tqdm and Rich show widgets if they find these two signs of Jupyter.
+        config.IPKernelApp.name = 'ipykernel'
+        shell_class = type('ZMQInteractiveShell', (InteractiveShell,), {})
+    shell = shell_class.instance(config=config)
+    if shell_class is not InteractiveShell:
+        # The displays have times in them.
+        shell.display_pub.publish = shell.display_pub.clear_output = lambda *args, **kwargs: None
     shell.showtraceback = lambda *args, **kwargs: None
     # Colouring a traceback that nobody reads takes as long as a whole program.
     shell._format_exception_for_storage = lambda error: {}

@@ -1,4 +1,4 @@
-"""Lightning: loggers. Their own pickling is meant for the workers of a running training."""
+"""Lightning: loggers and loops. Their own pickling is meant for the workers of a training."""
 
 from typing import Any
 
@@ -11,6 +11,9 @@ LOGGERS = [f'{package}.loggers.{name}' for package in PACKAGES
 TRANSIENT.update({
     f'{package}.callbacks.progress.rich_progress.RichProgressBar': ('progress', '_console')
     for package in PACKAGES})
+# `predict` stops at the loader's length, before this iterator ends. Each pass makes a new one.
+TRANSIENT.update({f'{package}.overrides.distributed._IndexBatchSamplerWrapper': ('_iterator',)
+                  for package in PACKAGES})
 
 
 @reduces(*LOGGERS)

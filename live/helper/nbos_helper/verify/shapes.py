@@ -243,6 +243,9 @@ def instance_reader(cls: type, read_base: Callable[[Any], Shape] | None) -> Call
     # The helper itself pickles some classes of libraries, and creates their private parts anew.
     is_rebuilt |= is_of_library(cls) and entry_for(REDUCERS, cls) is not None
     transient = entry_for(TRANSIENT, cls) or ()
+    # As with tuples, it does not matter which equal values are one object: loading may merge them.
+    is_value = (is_of_library(cls) and members['__eq__'] is not object.__eq__
+                and getattr(members.get('__dataclass_params__'), 'frozen', False))
 
     def is_compared(key: str) -> bool:
         is_cached = key in members and key not in slots and hasattr(type(members[key]), '__get__')
@@ -253,7 +256,7 @@ def instance_reader(cls: type, read_base: Callable[[Any], Shape] | None) -> Call
         shape = read_base(obj) if read_base else Shape()
         own = {f'.{key}': value for key, value in attributes_of(obj, slots).items()
                if is_compared(key) and key not in transient}
-        identity = shape.identity or ('instance' if own else '')
+        identity = shape.identity or ('instance' if own and not is_value else '')
         return shape._replace(parts={**shape.parts, **own}, identity=identity,
                               is_rebuilt=is_rebuilt)
 
