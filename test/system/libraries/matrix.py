@@ -20,7 +20,8 @@ from forked_kernels import Kernel, KernelDied, Zygote  # noqa: E402
 # Keeps the libraries off the network and off the display, and makes their arithmetic repeatable.
 ENVIRONMENT = {
     'HF_HUB_OFFLINE': '1', 'HF_HUB_DISABLE_TELEMETRY': '1', 'HF_HUB_DISABLE_PROGRESS_BARS': '1',
-    'HF_DATASETS_DISABLE_PROGRESS_BARS': '1', 'MLFLOW_DISABLE_TELEMETRY': 'true',
+    'HF_DATASETS_DISABLE_PROGRESS_BARS': '1', 'HF_EVALUATE_OFFLINE': '1',
+    'MLFLOW_DISABLE_TELEMETRY': 'true',
     'NO_ALBUMENTATIONS_UPDATE': '1', 'MPLBACKEND': 'agg', 'MUJOCO_GL': 'disable',
     'SDL_VIDEODRIVER': 'dummy', 'JAX_PLATFORMS': 'cpu', 'TF_CPP_MIN_LOG_LEVEL': '3',
     'OPENBLAS_NUM_THREADS': '1', 'ANONYMIZED_TELEMETRY': 'False', 'WANDB_MODE': 'offline',

@@ -1,13 +1,15 @@
-"""fastai: what a cancelled training, such as `lr_find`, leaves behind."""
+"""fastai: transforms, and what a cancelled training, such as `lr_find`, leaves behind."""
 
 from typing import Any
 
-from ..support import TRANSIENT, reduces
+from ..support import COMPARED, TRANSIENT, reduces
 from ..wire import make_bare, set_plain
 
 LOADER = 'fastai.data.load.DataLoader'
 TRANSIENT['fastai.callback.progress.ProgressCallback'] = ('mbar', 'pbar')
 TRANSIENT[LOADER] = ('it',)
+# A loaded transform registers its methods again, and plum sorts them at their first call.
+COMPARED.update(dict.fromkeys(('plum.function.Function', 'plum._function.Function'), ('_f',)))
 
 
 @reduces(LOADER)
