@@ -68,8 +68,9 @@ READ_BACK = {
              ' set_printoptions set_sharing_strategy set_start_method set_rng_state',
     'transformers': 'register',
 }
-# Functions that change or return objects, which are saved as variables.
+# Functions that only change or return objects, which are saved as variables.
 ON_OBJECTS = {
+    'cv2': 'useOptimized',
     'networkx': r'set_\w+',
     'omegaconf': 'set_(struct|readonly) update',
     'peft': r'set_\w+',

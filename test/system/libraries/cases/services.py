@@ -89,18 +89,30 @@ class Stop(Callback):
 with learner.no_bar(), learner.no_logging(): learner.fit(1, cbs=Stop())
 print(defaults is sys.modules['fastcore.basics'].defaults, sorted(vars(defaults)), defaults.lr)
 
-# case: idle engine of SQLAlchemy
+# case: engine of SQLAlchemy without connections
 # classes: sqlalchemy.Engine
 import sqlalchemy as sa
 from sqlalchemy import create_engine
 engine = create_engine('sqlite:///a.db', pool_size=2)
 # %%
 with engine.begin() as connection: result = connection.execute(sa.text('create table t as select 1 a'))
+engine.dispose()
 # %%
 with engine.connect() as connection: rows = connection.execute(sa.text('select * from t')).all()
 engine.dispose()
 # %%
 print(rows[0].a, engine.pool.size(), sa.inspect(engine).get_table_names())
+engine.dispose()
+
+# case: engine of SQLAlchemy with idle connections
+# classes: sqlalchemy.Engine
+# pins: idle connections
+import sqlalchemy as sa
+engine = sa.create_engine('sqlite:///a.db')
+# %%
+with engine.begin() as connection: result = connection.execute(sa.text('create temp table t as select 1'))
+# %%
+with engine.connect() as connection: print(connection.scalar(sa.text('select * from t')))
 
 # case: engine of SQLAlchemy with a listener, a transaction or data in memory
 # classes: sqlalchemy.Engine

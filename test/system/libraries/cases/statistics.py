@@ -78,3 +78,17 @@ data['b'] = data.a * 2
 # %%
 array[0, 0] = 4
 print(data.mean('t'), tree['raw'].a.values)
+
+# case: charts of Altair
+# classes: altair.Chart altair.VConcatChart altair.Parameter
+import altair as alt, json
+chart = alt.Chart(frame)
+bars = chart.mark_bar().encode(alt.Y('k').title('kind'), x='average(y)')
+# %%
+brush = alt.selection_interval()
+points = chart.mark_point().encode(x='x', y='y', color=alt.when(brush).then('k').otherwise(alt.value('gray')))
+# %%
+both = points.add_params(brush) & bars.transform_filter(brush)
+both.save('chart.json')
+# %%
+print(bars.interactive().to_json(), both.to_dict() == json.load(open('chart.json')))

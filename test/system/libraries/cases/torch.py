@@ -177,7 +177,7 @@ by_name = torch.ops.notebook.twice.default
 # %%
 print(twice(torch.ones(1)), by_name(torch.ones(1)))
 
-# case: image folder with persistent workers
+# case: image folder with workers
 # runs: nightly
 # classes: torchvision.datasets.ImageFolder
 import os, PIL.Image, torchvision
@@ -185,8 +185,19 @@ for at in range(3):
     os.makedirs(f'images/{at}')
     PIL.Image.new('L', (2, 2), at).save(f'images/{at}/a.png')
 images = torchvision.datasets.ImageFolder('images', torchvision.transforms.ToTensor())
-loader = torch.utils.data.DataLoader(images, shuffle=True, num_workers=1, persistent_workers=True)
+loader = torch.utils.data.DataLoader(images, shuffle=True, num_workers=1)
 # %%
 print([label for _, label in loader])
 # %%
 print([label for _, label in loader], images.classes)
+
+# case: persistent workers of a data loader
+# runs: nightly
+# classes: torch.utils.data.DataLoader
+# pins: persistent workers
+loader = torch.utils.data.DataLoader(
+    range(2), collate_fn=lambda _: torch.rand(1), num_workers=1, persistent_workers=True, multiprocessing_context='fork')
+# %%
+print(list(loader))
+# %%
+print(list(loader))
