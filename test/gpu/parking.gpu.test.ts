@@ -176,8 +176,8 @@ onPretend(
       `${DRIVER}.pretend_communicator(); begun = (n for n in range(3)); next(begun)`,
     );
     assert.is(await host.evict(), 0);
-    const stopped = await notebook.failure('print(x.tolist())');
-    assert.match(stopped, /^StateChanged: .*could not be parked: no answer.*begun/s);
+    const noted = await notebook.printed('print(x.tolist())');
+    assert.match(noted, /could not be parked: no answer.*`begun`/s);
     assert.is(await notebook.printed('print(x.tolist())'), '[0.0, 1.0, 2.0, 3.0]');
   },
 );

@@ -40,7 +40,10 @@ export async function migrateReplica(given: ParsedArguments): Promise<void> {
 export async function hibernateKernel(given: ParsedArguments): Promise<void> {
   const { client, kernel } = await connectToKernel(given);
   const force = isFlagSet(given, 'force');
-  await client.sleep(kernel.id, { force }, (step) => printNote(given, `${kernel.id}: ${step}`));
+  // Only a terminal gets the steps, so that what a script reads does not depend on timing.
+  await client.sleep(kernel.id, { force }, (step) => {
+    if (process.stderr.isTTY) printNote(given, `${kernel.id}: ${step}`);
+  });
   const caveat = force ? ', except any that could not be saved' : '';
   const text = `${kernel.id}: hibernated; its next cell brings its variables back${caveat}`;
   printResult(given, text, { kernel: kernel.id });

@@ -17,6 +17,7 @@ import { checkLayouts, confirm } from './dashboard-page.ts';
 /** Each test goes on from the one before. */
 const test = suite('notebooks that must stay');
 const missing = missingKernel || missingChromium;
+const ON_A_TERMINAL = ['python3', '-c', 'import pty, sys; pty.spawn(sys.argv[1:])'];
 const check = (name: string, body: () => Promise<void>) => testWithPart(test, missing, name, body);
 const GENERATOR = 'x = 42; g = (i for i in range(9))';
 
@@ -138,7 +139,7 @@ check('Hibernate shows its progress through a reload, until the save ends', asyn
   assert.match((await system.nbos(['sleep', path])).stderr, /would lose unsaved state: g: /);
   let told = '';
   await whileSaving((await executor()).pid, async () => {
-    const command = system.spawn(['sleep', id, '--force']);
+    const command = system.spawn(['sleep', id, '--force'], ON_A_TERMINAL);
     for (const stream of [command.stdout!, command.stderr!])
       stream.on('data', (text) => (told += text));
     await system.until('the command shows its step', async () => told.includes('saving its'));

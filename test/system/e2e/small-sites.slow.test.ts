@@ -139,8 +139,9 @@ onSite(
     site.agent(host);
     await system.until('the old log is a kernel', async () => (await system.status()).kernels[1]);
     const { client: kept } = await site.open(`a-from-${host}.ipynb`, '');
-    assert.match(String((await kept.run('print(result)')).reply['evalue']), 'rest: generator');
-    assert.match((await kept.run('print(result)')).text, /^7$/m);
+    const { text } = await kept.run('print(result)');
+    assert.match(text, '`rest` could not be saved whole (generator');
+    assert.match(text, /^7$/m);
   },
 );
 
