@@ -31,6 +31,7 @@ CAUSES: dict[str, tuple[str, str]] = {
     'everything': (SILENT, 'All variables are lost, because {detail}. Run your cells again.'),
     'unsaved': (SILENT, '{names} could not be saved whole ({detail}). Make {it} again.'),
     'damaged': (SILENT, '{names} was not saved correctly ({detail}). Make it again.'),
+    'unverified': (SILENT, 'The process was ended although {detail}. Check your variables.'),
     'work': (SILENT, 'Work in the background has ended: {subjects}. '
                      'Start {it} again if you need {it}.'),
     'differs': (SILENT, '{names} had {detail}. Make {it} again.'),

@@ -274,6 +274,8 @@ export interface StateLoss {
   readonly subject?: string;
   readonly detail?: string;
   readonly event?: ProcessEnding;
+  /** Whether a pin had named it, so that accepting the `pins` accepts it too. */
+  readonly wasPinned?: boolean;
 }
 
 /** What the gateway knows of losses since the user's last cell. */

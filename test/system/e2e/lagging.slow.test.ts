@@ -120,7 +120,7 @@ onSite(
       after,
       /^StateChanged: .*\n- The changes of cells 2 to 3 were not saved\. Run from there again/,
     );
-    assert.match(after, /The cause: .*SIGKILL/);
+    assert.match(after, /^StateChanged: Your kernel crashed \(.*SIGKILL/);
     assert.not.match(after, 'GPU');
     assert.is(await notebook.run("print(step, 'rows' in dir())"), '1 False');
 

@@ -235,7 +235,7 @@ check('an undo does not enter a new folder that has the former name of its own',
   renameSync(at('after/data'), at('after/old'));
   mkdirSync(at('after/data'));
   const { text } = await client.run('pass', { metadata: { cellId: 'a' } });
-  assert.match(text, 'is another directory than before');
+  assert.match(text, 'is another one than before');
   client.close();
 });
 

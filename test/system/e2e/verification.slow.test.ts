@@ -127,7 +127,8 @@ withSystem('the only replica is verified before it moves or sleeps', SINGLE, asy
   assert.match(await (await post('sleep')).text(), DIFFERS);
   assert.is((await client.run('print(model.steps, x)')).text, '7 [1]\n');
   assert.ok((await post('sleep', { force: true })).ok);
-  assert.is((await client.run('print(model.steps, x)')).text, '0 [1]\n');
+  const woken = await client.run('print(model.steps, x)');
+  assert.match(woken.text, /^NotebookOS: .*`model` was not saved correctly .*\n0 \[1\]\n$/);
   assert.is((await system.kernel(id)).pinned.length, 0);
 
   // The variable is verified, and its class is renamed before the kernel wakes.

@@ -7,7 +7,11 @@ import type { LiveKernel } from '../kernels/kernel.ts';
 import type { LifecycleView } from '../kernels/lifecycle/context.ts';
 import type { LifecycleEvent } from '../kernels/lifecycle/events.ts';
 import { whyNotHibernate } from '../kernels/lifecycle/hibernation-checks.ts';
-import { untoldAccepting } from '../kernels/lifecycle/untold-losses.ts';
+import {
+  lossOfVerification,
+  untoldAccepting,
+  untoldWith,
+} from '../kernels/lifecycle/untold-losses.ts';
 
 /** Follows a person's request to hibernate a kernel, until the process has ended or stays. */
 
@@ -50,9 +54,15 @@ export function hibernateOnRequest(
   kernel.mutable.activity.hibernation = request;
   const isLatest = (): boolean => kernel.activity.hibernation === request;
   let isCertain = false;
+  const doubt = force ? lossOfVerification(kernel.report) : undefined;
   const becomeCertain = (): void => {
-    if (!isCertain && isLatest() && !kernel.isDeletedOrHandedOver) onCertain?.();
+    const isNews = !isCertain && isLatest() && !kernel.isDeletedOrHandedOver;
     isCertain = true;
+    if (!isNews) return;
+    onCertain?.();
+    if (doubt === undefined) return;
+    const untold = untoldWith(kernel.meta, doubt, Date.now());
+    parts.step({ kind: 'annotated', fields: { untold } });
   };
   const run = async (): Promise<void> => {
     try {

@@ -67,10 +67,12 @@ def add_to_reports(listener: str, cell: dict) -> None:
             recurs = finding.is_lasting or finding.was_pinned and given.get('isPerCell')
             is_accepted = Losses.accepted == 'all' or Losses.accepted and finding.was_pinned
             is_accepted = is_accepted and Losses.accepted_by in ('', who)
+            # The error of a cell that ended with its process has named that process's pins,
+            # and an undo has named the values that it gave up.
+            was_said = is_named or given.get('isAfterUndo') and loss.kind != SILENT
             if not (is_accepted or recurs and loss in Losses.told):
                 losses[loss] = loss.kind == SILENT
-            # The error of a cell that ended with its process has named that process's pins.
-            elif who == listener and not (is_accepted and is_named):
+            elif who == listener and not (is_accepted and was_said):
                 losses[loss] = False
         if losses:
             earlier = Losses.reports.get(who, Report(Losses.event, 0, {})).losses

@@ -274,7 +274,7 @@ testWithPart(test, missing, 'a kernel outlives the removal of its environment', 
   );
   site.describe(settings);
   const text = await kept;
-  assert.match(text, /^NotebookOS: .* had failed verification: .*[^.]\.\n7\n$/, text);
+  assert.match(text, /^NotebookOS: .* could not be verified: .*[^.]\. Check .*\n7\n$/, text);
 });
 
 test.run();

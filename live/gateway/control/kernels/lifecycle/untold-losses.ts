@@ -1,4 +1,5 @@
 import type { KernelMeta, StateLoss, UntoldLosses } from '../../../../protocol/log/entries.ts';
+import { type PinFields, pinsOf } from '../../../../protocol/log/reasons-to-keep-process.ts';
 
 /**
  * Losses that only the gateway knows of, such as cells that the store lacked. They are part of the
@@ -45,6 +46,12 @@ export function untoldAccepting(
   by?: UntoldLosses['acceptedBy'],
 ): UntoldLosses {
   return untold?.accepted === 'all' ? untold : { ...untold, accepted, acceptedBy: by };
+}
+
+/** The loss if the process ends after a verification that could not run, which no helper knows. */
+export function lossOfVerification(state: PinFields): NewLoss | undefined {
+  const pin = pinsOf(state).find(({ kind, variable }) => kind === 'unverified' && variable === '');
+  return pin && { cause: 'unverified', detail: pin.reason.replace(/\.$/, ''), wasPinned: true };
 }
 
 /** The loss of the changes of the cells with these execution counts. */
