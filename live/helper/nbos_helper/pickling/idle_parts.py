@@ -42,7 +42,7 @@ def owned_lock_again(lock):
 
 
 def local_again(local: Any) -> 'tuple | None':
-    """Saves the main thread's data. Other threads run a subclass's `__init__` at their first use."""
+    """Saves the main thread's data. Other threads run a subclass's `__init__` at first use."""
     cls = type(local)
     if threading.current_thread() is not threading.main_thread():
         return None
