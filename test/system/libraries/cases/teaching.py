@@ -2,6 +2,7 @@
 
 # case: metrics of evaluate
 # classes: evaluate.EvaluationModule evaluate.CombinedEvaluations
+# runs: nightly
 # loaded: evaluate
 # env: HF_HOME=hf
 import evaluate, json, pathlib
@@ -31,6 +32,23 @@ scores = both.compute()
 # %%
 saved = evaluate.save('results/', experiment='first', **scores)
 print(json.loads(saved.read_text())['hits'], both.compute(references=[1], predictions=[0]), metric.seed > -1)
+
+# case: finished metric
+# classes: evaluate.EvaluationModule
+# loaded: evaluate
+# env: HF_HOME=hf
+import datasets, evaluate
+class Total(evaluate.Metric):
+    def _info(self):
+        features = datasets.Features({'predictions': datasets.Value('int64')})
+        return evaluate.MetricInfo(description='', citation='', features=features)
+    def _compute(self, predictions):
+        return sum(predictions)
+metric = Total()
+# %%
+print(metric.compute(predictions=[1, 2]))
+# %%
+print(metric.compute(predictions=[3]))
 
 # case: metric between `add` and `compute`
 # classes: evaluate.EvaluationModule
