@@ -153,7 +153,7 @@ vectors.Index.is_quick = True
 large, small = vectors.Index(120), vectors.Index(2)`);
     await until(/^not-saved: too little memory is free to save `large`$/);
     memory.limit(3_000);
-    await until(/^verifying/);
+    await until(/^caveats: large: /);
     assert.equal([await run('print(os.getpid())'), memory.kills()], [`${pid}`, 0]);
     await run('del large, vectors.Index.is_quick; slow = vectors.Index(10); nbos.save()');
     assert.is(
