@@ -107,7 +107,7 @@ def serve_forks(connection, folder, libraries, is_plain, unwatched):
     config, shell_class = Config(HistoryManager={'enabled': False}), InteractiveShell
     if os.environ.get('NBOS_TEST_WIDGETS'):
         # tqdm and Rich show widgets if they find these two signs of Jupyter.
-        config.IPKernelApp.name = 'ipykernel'
+        importlib.import_module('ipykernel.zmqshell')
         shell_class = type('ZMQInteractiveShell', (InteractiveShell,), {})
     shell = shell_class.instance(config=config)
     if shell_class is not InteractiveShell:

@@ -80,7 +80,8 @@ print(scores, total(model), trainer.global_step, trainer.callback_metrics, train
 # case: classifier beside widgets
 # classes: lightning.Trainer lightning.LightningModule
 # env: NBOS_TEST_WIDGETS=1
-import lightning as L
+import lightning as L, rich
+assert rich.get_console().is_jupyter
 model, trainer = classifier(L), L.Trainer(max_epochs=1)
 with without_bars(): trainer.fit(model)
 # %%
@@ -95,7 +96,8 @@ print(scores, total(model), trainer.global_step, trainer.callback_metrics, train
 # case: classifier with tqdm's widgets, the default without Rich
 # classes: pytorch_lightning.Trainer pytorch_lightning.LightningModule
 # env: NBOS_TEST_WIDGETS=1
-import pytorch_lightning as L
+import pytorch_lightning as L, tqdm.notebook
+assert issubclass(L.callbacks.progress.tqdm_progress.Tqdm, tqdm.notebook.tqdm)
 model, trainer = classifier(L), L.Trainer(max_epochs=1, callbacks=L.callbacks.TQDMProgressBar())
 with without_bars(): trainer.fit(model)
 # %%
