@@ -86,7 +86,7 @@ function swapForKernels(
   return { swapFreeMb: Math.floor(free / MB) };
 }
 
-/** NaN if the cgroup lacks the file, or has no limit there. */
+/** Reads a number of bytes from a cgroup's file. NaN if the file is missing, or says `max`. */
 function bytesIn(cgroup: string, file: string): number {
   return Number.parseInt(readTextOrEmpty(join(cgroup, file)), 10);
 }

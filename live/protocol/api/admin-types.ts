@@ -210,7 +210,10 @@ export interface RequestedHibernation {
   readonly by: string;
   /** ms from the request until now, or until it ended */
   readonly elapsedMs: number;
-  /** `waiting`: for a process that is starting or moving, or for the link to its host */
+  /**
+   * The hibernation's current step. It is `waiting` while one of the kernel's processes starts or
+   * moves, or while the link to its host is down.
+   */
   readonly step: 'verifying' | 'waiting' | 'saving' | 'done' | 'refused';
   /** for `refused`: why the kernel stays awake */
   readonly refusal?: { code: ErrorCode; message: string; hint: string };

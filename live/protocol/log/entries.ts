@@ -296,7 +296,7 @@ export interface UntoldLosses {
 export interface LossesBeforeCellStart extends Pick<UntoldLosses, 'accepted' | 'acceptedBy'> {
   /** Absent up to release 0.9.0. */
   lost?: readonly StateLoss[] | undefined;
-  /** The losses as sentences, for a kernel without the helper. */
+  /** What was lost, as sentences to show in a kernel without our Python helper, such as R's. */
   texts: readonly string[];
   event?: ProcessEnding | undefined;
   /** How the process has died, after a crash. */

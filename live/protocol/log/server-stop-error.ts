@@ -14,7 +14,8 @@ export const SERVER_STOP_ERROR = { ename, evalue, traceback: [`${ename}: ${evalu
 export function isEndedByServerStop(entry: EndedCellSummary['entry']): boolean {
   if (entry.type !== 'end') return false;
   const { content, metadata } = entry.reply;
-  // In the logs of release 0.9.0 this reply has no metadata, unlike any reply of a kernel.
+  // Raft logs stored by release 0.9.0 have this error with empty metadata. A kernel's own reply
+  // always has metadata, so a user's exception of the same name cannot match here.
   if (metadata === '{}') return readField(encodeUtf8(content), 'ename') === ename;
   return ownErrorIn(metadata) === 'server-stopped';
 }

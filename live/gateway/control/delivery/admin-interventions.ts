@@ -15,9 +15,9 @@ import { type GatewayCell, requestHeaderOf } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { MessageDelivery } from './delivery.ts';
 
-/** Older interventions are forgotten, once their owners have been told. */
+/** How many records of administrators' actions are kept, apart from those that owners await. */
 const MAX_INTERVENTIONS = 1_000;
-/** Older interventions are forgotten in any case. */
+/** Above this many records, the oldest are dropped even if their owners have not been told. */
 export const MAX_UNTOLD_INTERVENTIONS = 5_000;
 
 const STORED = z.object({

@@ -37,7 +37,7 @@ export interface ReplicaRecord {
   /** Raft log index that the replica must have applied before a heartbeat can mark it as ready */
   readyFrom: number;
   readonly rest: ReplicaHibernation;
-  /** the latest request to move the process's memory to swap */
+  /** the latest request to move the memory of this replica's idle process to swap */
   pageOut?: PageOut;
   /** the latest process that the host has announced to this gateway as ready */
   announcedPid?: number;
