@@ -123,8 +123,7 @@ export class AdminClient {
     notify?: (step: string) => void,
   ): Promise<void> {
     const wanted = { method: 'POST', body, headers: RESPOND_ASYNC, timeoutMs: MIGRATION_MS };
-    // A gateway of 0.9.0 answers only at the end, and without a body.
-    if ((await this.send(`/nbos/kernels/${kernel}/sleep`, wanted)) === '') return;
+    await this.send(`/nbos/kernels/${kernel}/sleep`, wanted);
     for (let told = ''; ; await delay(POLL_MS)) {
       const { hibernation } = (await this.status()).kernels.find(({ id }) => id === kernel) ?? {};
       if (hibernation === undefined)
