@@ -111,7 +111,9 @@ test('a kernel is named by its id, the beginning of it, or its notebook', async 
 });
 
 test('nbos sleep --force asks the gateway to hibernate the kernel by force', async () => {
-  gateway.special.set(`POST /nbos/kernels/${ID}/sleep`, { status: 204, body: undefined });
+  gateway.special.set(`POST /nbos/kernels/${ID}/sleep`, { status: 202, body: {} });
+  const hibernation = { by: 'admin', elapsedMs: 5, step: 'done' };
+  Object.assign(gateway.status.kernels[0]!, { hibernation });
   assert.match(await works(['sleep', 'train.ipynb', '--force'], gateway.env), /hibernated/);
   assert.equal(asked('POST', `/nbos/kernels/${ID}/sleep`), { force: true });
 });
