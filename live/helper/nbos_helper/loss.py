@@ -25,6 +25,7 @@ CAUSES: dict[str, tuple[str, str]] = {
     'placeholder': (PINNED, '{names} could not be saved whole ({detail}). Using what is missing '
                             'raises an error. Make {it} again if you need {it}.'),
     'widget': (PINNED, 'Your widgets no longer respond. Run the cells that made them again.'),
+    'viewer': (PINNED, '{subjects} has ended. To see it again, run the cell that started it.'),
     'cells': (SILENT, 'The changes of {subjects} were not saved. Run from there again.'),
     'last cells': (SILENT, 'The changes of the last cells may be missing, because {detail}. '
                            'Check your variables, or run those cells again.'),

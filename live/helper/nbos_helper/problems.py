@@ -5,6 +5,9 @@ Use these in place of a handler that catches every exception.
 
 from __future__ import annotations
 
+import contextlib
+from collections.abc import Collection, Iterator
+
 from .loss import Loss
 
 ERROR_CHARS = 200
@@ -32,6 +35,21 @@ class Problems:
     at_risk: set[str] = set()
     # What loading the state could not bring back → whether the user has been told.
     found: dict[Loss, bool] = {}
+    # The key of `loading_of`, and for each entry of `found` the keys under which it was noted.
+    loading = ''
+    sources: dict[Loss, set[str]] = {}
+
+    @staticmethod
+    def forget_loading_of(keys: Collection[str]) -> None:
+        """What a standby lacked of a unit's earlier version is no loss once that is replaced."""
+        for key in keys:
+            Problems.unrestored.pop(key, None)
+        for loss, sources in list(Problems.sources.items()):
+            sources.difference_update(keys)
+            if not sources:
+                del Problems.sources[loss]
+                if not Problems.found.get(loss, True):
+                    del Problems.found[loss]
 
     @staticmethod
     def take_foreseen() -> list[Loss]:
@@ -52,7 +70,20 @@ class Problems:
 
 def note_loss(cause: str, subject: str, detail: str = '') -> None:
     """The user is told once in this process."""
-    Problems.found.setdefault(Loss(cause, subject, detail), False)
+    loss = Loss(cause, subject, detail)
+    Problems.found.setdefault(loss, False)
+    if Problems.loading:
+        Problems.sources.setdefault(loss, set()).add(Problems.loading)
+
+
+@contextlib.contextmanager
+def loading_of(key: str) -> Iterator[None]:
+    """Ties the losses that are noted inside to the id of a unit, or to the name of a place."""
+    before, Problems.loading = Problems.loading, key
+    try:
+        yield
+    finally:
+        Problems.loading = before
 
 
 def error_text(error: BaseException) -> str:

@@ -23,6 +23,8 @@ TRANSIENT: dict[str, tuple] = {}
 # of the user's and so do not pin the kernel.
 SERVICE_THREADS: set[str] = set()
 SERVICE_PROCESSES: set[bytes] = set()
+# A program or Python module that only shows files → its name. Its end gets a note, not the stop.
+VIEWERS: dict[bytes, str] = {}
 # Modules whose global variables belong to this process, whoever assigns to them.
 UNWATCHED_MODULES: set[str] = set()
 # Environment variables that describe this process or its children, and are not saved.

@@ -128,6 +128,17 @@ withSystem('a loss stops one cell, and those queued behind it', 1, async (system
   assert.is((await later.run(saves)).text, '22\n');
 });
 
+withSystem("TensorBoard's end gets a note, and no stop", 1, async (system, workspace) => {
+  writeFileSync(join(workspace, 'tensorboard'), 'import signal; signal.pause()');
+  const { id, client } = await system.notebook();
+  await client.run("import subprocess, sys; subprocess.Popen([sys.executable, 'tensorboard']);");
+  assert.match((await system.nbos(['sleep', id])).stderr, 'tensorboard) is running');
+  await system.crashKernel(id);
+  const { reply, text } = await client.run('pass');
+  assert.is(reply['status'], 'ok', String(reply['evalue']));
+  assert.match(text, 'TensorBoard has ended');
+});
+
 const COUNTER = 'n = 0\ndef new():\n    global n; n += 1; return n\n';
 
 function writeIn(folder: string, files: Record<string, string>): void {

@@ -1,12 +1,13 @@
-"""TensorBoard: the writers of PyTorch and tensorboardX."""
+"""TensorBoard: its server, and the writers of PyTorch and tensorboardX."""
 
 from typing import Any
 
 from ..pickling.calls import with_attributes
-from ..support import COMPARED, SERVICE_THREADS, reduces
+from ..support import COMPARED, SERVICE_THREADS, VIEWERS, reduces
 
 COMPARED['torch.utils.tensorboard.writer.SummaryWriter'] = ('log_dir',)
 SERVICE_THREADS.update(('tensorboard', 'tensorboardX'))
+VIEWERS.update(dict.fromkeys((b'tensorboard', b'tensorboard.main'), 'TensorBoard'))
 
 
 @reduces('torch.utils.tensorboard.writer.SummaryWriter', 'tensorboardX.writer.SummaryWriter')

@@ -8,7 +8,7 @@ import sys
 from typing import Any
 
 from .. import wire
-from ..problems import ImportRefused, Problems, restoring
+from ..problems import ImportRefused, Problems, loading_of, restoring
 from .capture import remove_unit, replace_unit
 from ..class_making import BY_NAME_ONLY, make_class, set_attribute
 from ..gpu.cards import CARDS
@@ -184,7 +184,7 @@ class LoadedUnit:
         try:
             for class_id, _ in self.outer['classes']:
                 wire.LOADING.class_of(class_id)
-            with guarding_load(self.outer):
+            with guarding_load(self.outer), loading_of(self.unit['id']):
                 items = load_pickle(self.outer['body'], self.buffers, self.patch)
             self.items, self.error = items, None
         except Exception as error:
@@ -213,6 +213,7 @@ def apply_state(user_ns, update, registry, read_blob):
     """See registry.py. The names of a unit that fails say so when they are used."""
     if update['reset']:
         remove_names(user_ns, registry, list(registry.bound))
+        Problems.forget_loading_of(registry.units)
         registry.clear()
     # Large outputs exist only in this process, and an undo may bring their names in other units.
     arriving = {('n', name) for unit in update['units'] for name in unit['names']}
@@ -220,8 +221,8 @@ def apply_state(user_ns, update, registry, read_blob):
         if not record.travels and not arriving.isdisjoint(record.roots):
             remove_unit(registry, record.id)
     units = [unit for unit in update['units'] if unit['kind'] != 'ambient']
-    for name in (name for unit in units for name in unit['names']):
-        Problems.unrestored.pop(name, None)
+    Problems.forget_loading_of(
+        [*update['dropped'], *(key for unit in units for key in (unit['id'], *unit['names']))])
     for unit_id in update['dropped']:
         if unit_id in registry.units:
             remove_unit(registry, unit_id)
@@ -513,10 +514,10 @@ def shell_of(user_ns):
 
 
 def remove_names(user_ns, registry, names):
+    Problems.forget_loading_of(names)
     for name in names:
         registry.bound.pop(name, None)
         registry.loaded_places.pop(name, None)
-        Problems.unrestored.pop(name, None)
         if name.startswith('Out['):
             user_ns.get('Out', {}).pop(int(name[4:-1]), None)
             user_ns.pop(f'_{name[4:-1]}', None)

@@ -1,11 +1,14 @@
 """How functions and modules travel: by name where an import finds them, else by value."""
 
+from __future__ import annotations
+
 import gc
 import linecache
 import sys
 import types
 from typing import Any
 
+from .calls import Call
 from .ended import has_ended
 from .idle_parts import made_again
 from ..lazy_imports import read_lazy_import
@@ -15,9 +18,9 @@ from ..naming import (
 )
 from .refused import OWN, is_closed_file, refusal_of, stream_name
 from ..wire import (
-    ORIGINALS, ModuleSpace, import_named, list_module, load_code, make_cell, make_function,
-    make_lazy_import, original_function, set_cell, set_class_cell, set_function, the_shell,
-    user_module,
+    ORIGINALS, ComputedAnnotations, ModuleSpace, import_named, list_module, load_code, make_cell,
+    make_function, make_lazy_import, original_function, set_cell, set_class_cell, set_function,
+    the_shell, user_module,
 )
 from ..wire.code import dump_code
 
@@ -70,15 +73,23 @@ def reduce_module_space(pickler, space):
     return vars, (space.module,)
 
 
-def annotations_of(function):
+def annotations_of(function: Any) -> dict[str, object]:
     """From Python 3.14 on they are computed when they are first asked for, so nobody asks here."""
+    annotate, computed = getattr(function, '__annotate__', None), computed_annotations(function)
+    if annotate is None:
+        return {'annotations': computed or None}
+    return {'annotate': annotate if computed is None else Call(ComputedAnnotations, computed)}
+
+
+def computed_annotations(function: Any) -> dict | None:
     annotate = getattr(function, '__annotate__', None)
     if annotate is None:
-        return {'annotations': function.__annotations__ or None}
+        return function.__annotations__
+    if type(annotate) is ComputedAnnotations:
+        return annotate.annotations
     known = (function.__globals__, function.__builtins__, vars(function), function.__kwdefaults__)
-    computed = [each for each in gc.get_referents(function)
-                if type(each) is dict and not any(each is part for part in known)]
-    return {'annotations': computed[0]} if computed else {'annotate': annotate}
+    return next((each for each in gc.get_referents(function)
+                 if type(each) is dict and not any(each is part for part in known)), None)
 
 
 def reduce_own_function(pickler, function):

@@ -23,7 +23,7 @@ from ..kernel import HELPER
 from ..library_tables import namespace_of
 from ..namespace.units import LAST_ERROR
 from ..naming import is_importable, is_made_by_hand, is_plain, type_name
-from ..problems import MAY_LOSE_SETTINGS, Problems, losing, restoring, saving
+from ..problems import MAY_LOSE_SETTINGS, Problems, loading_of, losing, restoring, saving
 from ..support import ON_TAKEOVER, PLACES, UNWATCHED_MODULES, place
 from .known_calls import only_looks
 from .module_variables import IMPORTED, is_saved_with_module
@@ -55,7 +55,7 @@ def attached_values():
 def attach(name, value):
     """Puts values back. Where a value could not be saved, the library keeps its own."""
     if isinstance(value, dict):
-        with restoring(name):
+        with restoring(name), loading_of(name):
             PLACES[name].give({k: v for k, v in value.items() if type(v) is not Placeholder})
 
 

@@ -41,6 +41,8 @@ class OwnValues:
     unsaved: list[str] = []
     # The names of the functions whose cached results the last `take` has left out.
     caching: list[str] = []
+    # The entries of the last `take` that list both. This process lacks nothing of what they name.
+    left_out: dict[tuple, list[str]] = {}
 
     @staticmethod
     def take():
@@ -68,12 +70,14 @@ class OwnValues:
         found.update((key, each) for key, each in held.items() if id(each) in shared)
         for imported in list(IMPORTED.values()):
             found.update(imported.registrations())
+        left_out = OwnValues.left_out = {}
         for key in caches.values():
-            found.setdefault((key[0], '', CACHING), []).append(variable_name(key[1:]))
+            left_out.setdefault((key[0], '', CACHING), []).append(variable_name(key[1:]))
         OwnValues.caching = sorted(map(variable_name, caches.values()))
         OwnValues.unsaved = sorted(map(variable_name, unsaved.values()))
         for key in unsaved.values():
-            found.setdefault((key[0], '', UNSAVED), []).append(variable_name(key))
+            left_out.setdefault((key[0], '', UNSAVED), []).append(variable_name(key))
+        found.update(left_out)
         for name in dict.fromkeys(name for name, _, _ in found):
             found[name, '', TEXT] = text_of_run(name)
         if found and (number := last_reload()):
@@ -112,7 +116,9 @@ class OwnValues:
                   for _, _, each in members_of(name)]
         shared = ids_within(former) if any(':' in key for _, _, key in value) else set()
         for (name, cls, key), each in value.items():
-            if name not in missing and key != LAST_CALL:
+            is_own_list = key in (CACHING, UNSAVED) and each is OwnValues.left_out.get(
+                (name, cls, key))
+            if name not in missing and key != LAST_CALL and not is_own_list:
                 with noting(f'the variables of the module {name} could not be restored'):
                     put_value(name, cls, key, each, shared)
 

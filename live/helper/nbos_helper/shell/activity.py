@@ -14,7 +14,7 @@ from typing import NamedTuple
 from ..kernel import HELPER
 from ..problems import saving
 from ..process_tree import background_jobs, child_has_ended, child_ids, read_command_line
-from ..support import SERVICE_PROCESSES, SERVICE_THREADS
+from ..support import SERVICE_PROCESSES, SERVICE_THREADS, VIEWERS
 
 # The packages behind the kernel's own threads and tasks.
 SERVICE_THREADS.update(
@@ -35,6 +35,11 @@ class Activity(NamedTuple):
     subject: str
     state: str = 'running'
     pid: int = 0
+    # The name of a program that only shows files, so that no result depends on it.
+    viewer: str = ''
+
+    def text(self) -> str:
+        return f'{self.subject} is {self.state}'
 
 
 def activity(idle_workers):
@@ -157,8 +162,14 @@ def is_waiting(thread, function):
 
 
 def live_processes(idle_workers):
-    return [Activity(f'process {pid} ({command_of(pid)})', pid=pid)
+    return [Activity(f'process {pid} ({command_of(pid)})', pid=pid, viewer=viewer_of(pid))
             for pid in user_processes(idle_workers)]
+
+
+def viewer_of(pid: int) -> str:
+    """Goes by the program, or by the script or module that Python runs."""
+    words = [os.path.basename(word) for word in command_line(pid).split(b'\0') if word[:1] != b'-']
+    return VIEWERS.get(words[words[0].startswith(b'python') and len(words) > 1], '')
 
 
 def user_processes(idle_workers):

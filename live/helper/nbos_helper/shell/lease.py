@@ -162,7 +162,7 @@ def handle_needs(content: dict) -> dict:
 def reason_for_gpu(code: str) -> str:
     if GUARD.has_missed(code):
         return 'it looked for one when it last ran'
-    return why_gpu(code, lambda: activity(REGISTRY.idle_workers))
+    return why_gpu(code, lambda: [each.text() for each in activity(REGISTRY.idle_workers)])
 
 
 def handle_check(content: dict) -> dict:

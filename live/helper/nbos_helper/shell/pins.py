@@ -88,12 +88,16 @@ def find_pins(unreplicated: list[dict], running: list[Activity]) -> list[Pin]:
             entry['reason'] = values[-1].text()
     take_leftovers([pin.name for pin in values if pin.loss.kind == LEFTOVER])
     has_values = any(pin.kind == 'value' for pin in values)
-    return [*(Pin('activity', '', f'{subject} is {state}',
-                  loss=None if pid in REGISTRY.pool_workers else Loss('work', subject))
-              for subject, state, pid in running),
+    return [*(Pin('activity', '', each.text(), loss=loss_of(each)) for each in running),
             *values,
             *(Pin('widget', '', reason, loss=Loss('widget'))
               for reason in ([] if has_values else open_controls()))]
+
+
+def loss_of(activity: Activity) -> Loss | None:
+    if activity.pid in REGISTRY.pool_workers:
+        return None
+    return Loss('viewer', activity.viewer) if activity.viewer else Loss('work', activity.subject)
 
 
 def with_loss(pin: Pin) -> Pin:

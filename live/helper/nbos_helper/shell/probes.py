@@ -35,7 +35,7 @@ from ..naming import full_name, loaded
 from ..need.source import mentions_of
 from ..pickling.caches import call_of, results_of
 from ..pickling.classes import attributes_of
-from ..pickling.functions import annotations_of, names_used
+from ..pickling.functions import computed_annotations, names_used
 from ..pickling.refused import refusal_of
 from ..pickling.sqlite import has_rows_left
 from ..pickling.values import GLOBAL_GENERATORS, parts_of_alias
@@ -177,7 +177,7 @@ def reads_annotations() -> bool:
     names: dict[str, Any] = {}
     exec(compile('def sample(number: int): pass', '<probe>', 'exec', dont_inherit=True), names)
     names['sample'].__annotations__['number'] = str
-    if annotations_of(names['sample']) != {'annotations': {'number': str}}:
+    if computed_annotations(names['sample']) != {'number': str}:
         return False
     if sys.version_info < (3, 12):
         return True

@@ -95,6 +95,22 @@ def make_function(code, space, closure):
     return types.FunctionType(code, space, code.co_name, None, closure)
 
 
+class ComputedAnnotations:
+    """The `__annotate__` of a function whose annotations had been read when it was saved.
+
+    Setting `__annotations__` would clear `__annotate__`, which `functools.wraps` copies.
+    """
+
+    def __init__(self, annotations: dict) -> None:
+        self.annotations = annotations
+
+    def __call__(self, form: int) -> dict:
+        if form != 1:
+            # Python then derives the other formats from the values.
+            raise NotImplementedError(form)
+        return self.annotations
+
+
 def set_function(function, state):
     for key, value in state.items():
         if key == 'dict':
