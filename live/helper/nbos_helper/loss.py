@@ -102,8 +102,16 @@ def sentences(losses: Iterable[Loss]) -> list[str]:
     return [
         CAUSES.get(cause, UNKNOWN)[1].format(
             subjects=listed(subjects, ', '), detail=detail, it='them' if subjects[1:] else 'it',
-            names=listed([each if ' ' in each else f'`{each}`' for each in subjects], ', '))
+            names=as_code(subjects))
         for (cause, detail, _), subjects in groups.items()]
+
+
+def as_code(subjects: list[str]) -> str:
+    """A last subject that is a phrase gets an "and", or it would seem to explain the others."""
+    *others, last = [each if ' ' in each else f'`{each}`' for each in subjects]
+    if ' ' in last and 0 < len(others) < MAX_NAMED:
+        return f'{", ".join(others)} and {last}'
+    return listed([*others, last], ', ')
 
 
 def listed(items: list[str], separator: str) -> str:
