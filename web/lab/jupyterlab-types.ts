@@ -20,6 +20,7 @@ export interface Widget {
   readonly title: { label: string; caption: string };
   readonly node: HTMLElement;
   readonly isVisible: boolean;
+  readonly isHidden: boolean;
   readonly isDisposed: boolean;
   readonly disposed: Signal;
   addClass(name: string): void;
@@ -34,6 +35,15 @@ export interface LabSocketConnection {
   readonly _ws?: WebSocket | null;
   readonly connectionStatus: string;
   reconnect(): Promise<void>;
+}
+
+export interface TerminalMessage {
+  readonly type: string;
+}
+
+export interface LabTerminalConnection extends LabSocketConnection {
+  readonly connectionStatusChanged: Signal<string>;
+  send(message: TerminalMessage): void;
 }
 
 export interface Kernel extends LabSocketConnection {
@@ -91,6 +101,8 @@ export interface NotebookPanel extends Widget {
   };
   readonly content: {
     readonly activeCell: CodeCell;
+    activeCellIndex: number;
+    mode: 'command' | 'edit';
     readonly widgets: readonly CodeCell[];
     readonly model: { readonly sharedModel: { insertCell(at: number, cell: object): void } };
   };
@@ -119,7 +131,7 @@ export interface NotebookPanel extends Widget {
 /** A notebook, console, terminal or other widget in JupyterLab's main area. */
 interface OpenWidget extends Partial<Pick<NotebookPanel, 'context' | 'sessionContext'>> {
   /** Only a terminal's content has a session. */
-  readonly content?: { readonly session?: LabSocketConnection };
+  readonly content?: { readonly session?: LabTerminalConnection };
 }
 
 /** What a notebook passes to its cell executor. */
@@ -230,6 +242,7 @@ export interface LabModules {
     emit(text: string, type: 'in-progress', options: object): string;
     warning(text: string, options: object): string;
     dismiss(id: string): void;
+    readonly manager: { has(id: string): boolean };
   };
   PageConfig: { getOption(name: string): string };
   RenderMimeRegistry: { prototype: Renderers };

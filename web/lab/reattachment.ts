@@ -6,6 +6,13 @@ import { ReattachedCell } from './reattached-cell.ts';
 const ANSWER_MS = 30_000;
 const ASK_AGAIN_MS = 3_000;
 
+/** By notebook model: the ids of running cells that were made anew, and so get no more output. */
+const remadeCells = new WeakMap<object, Set<string>>();
+
+export function reattachRemadeCells(model: object, ids: readonly string[]): void {
+  remadeCells.set(model, new Set([...(remadeCells.get(model) ?? []), ...ids]));
+}
+
 /** Restores the outputs of cells that were started before the notebook was reloaded or reopened. */
 export class CellReattacher {
   readonly #lab: LabModules;
@@ -13,6 +20,8 @@ export class CellReattacher {
   readonly #kernel: Kernel;
   /** cells whose outputs are being restored, by msg_id; undefined until the gateway lists them */
   #followed: Map<string, ReattachedCell> | undefined;
+  /** The keys of cells that only another connected page has. It may save them, or go away. */
+  #elsewhere = new Set<string>();
   #askAgainAt = 0;
   #isClosed = false;
   /** All cells with a sequence number below this have finished, as of the latest kernel status. */
@@ -38,10 +47,11 @@ export class CellReattacher {
   async update({ input, finished = 0 }: NotebookStatus): Promise<void> {
     this.#finished = finished;
     for (const each of this.#followed?.values() ?? []) each.prompt(input);
-    if (Date.now() < this.#askAgainAt) return;
+    const isUrgent = this.#remade().size > 0 && Number.isFinite(this.#askAgainAt);
+    if (Date.now() < this.#askAgainAt && !isUrgent) return;
     this.#askAgainAt = Number.POSITIVE_INFINITY;
     try {
-      if (this.#followed === undefined) await this.#list();
+      if (this.#needsList()) await this.#list();
       for (const [outputs, cell] of this.#pending())
         if ((await sendNotebookRequest(this.#kernel, { outputs }, ANSWER_MS))?.status === 'error')
           cell.end();
@@ -55,6 +65,14 @@ export class CellReattacher {
     this.#panel.context.saveState.disconnect(this.#saved);
     this.#kernel.statusChanged.disconnect(this.#statusChanged);
     for (const each of this.#followed?.values() ?? []) each.end();
+  }
+
+  #remade(): Set<string> {
+    return remadeCells.get(this.#panel.context.model) ?? new Set();
+  }
+
+  #needsList(): boolean {
+    return this.#followed === undefined || this.#elsewhere.size + this.#remade().size > 0;
   }
 
   #pending(): [string, ReattachedCell][] {
@@ -71,7 +89,7 @@ export class CellReattacher {
    * next reload would bring back outputs that the user cleared before saving.
    */
   readonly #saved = (_: unknown, state: string): void => {
-    const showsAll = this.#followed !== undefined && this.#pending().length === 0;
+    const showsAll = !this.#needsList() && this.#pending().length === 0;
     if (state === 'started') this.#saving = showsAll ? this.#finished : 0;
     else if (state === 'completed')
       sendNotebookRequest(this.#kernel, { saved: this.#saving }, ANSWER_MS).catch(() => undefined);
@@ -81,25 +99,32 @@ export class CellReattacher {
     await this.#panel.context.ready;
     const reply = await sendNotebookRequest(this.#kernel, { cells: true }, ANSWER_MS);
     if (reply?.status !== 'ok' || this.#isClosed) return;
-    this.#followed = new Map();
+    const wanted = this.#followed && this.#elsewhere;
+    const remade = this.#remade();
+    remadeCells.delete(this.#panel.context.model);
+    this.#followed ??= new Map();
+    this.#elsewhere = new Set();
     // Keep only the latest execution of each cell. Gateways of version 0.2 do not send `cells`.
     const latest = new Map((reply.cells ?? []).map((each) => [each.cellId || each.code, each]));
     const free = new Set(this.#codeCells().filter(({ model }) => !latest.has(model.id)));
     const absent: RecentCell[] = [];
-    for (const run of latest.values()) {
-      if (run.session === this.#kernel.clientId) continue;
+    for (const [key, run] of latest) {
       const own = this.#cellWith(run.cellId);
+      if (own && remade.has(key) && !own.outputArea.future) this.#follow(own, run);
+      if (remade.has(key) || run.session === this.#kernel.clientId || wanted?.has(key) === false)
+        continue;
       // Find the notebook's cell by id, else by source code: before nbformat 4.5, files have no
-      // ids.
+      // ids. An empty cell gets the code, unless a page that has it may still change it.
+      const fitting = run.isConnected ? [run.code] : [run.code, ''];
       const cell =
-        own && [run.code, ''].includes(sourceOf(own))
+        own && fitting.includes(sourceOf(own))
           ? own
           : [...free].find((each) => sourceOf(each) === run.code);
-      if (cell === undefined) absent.push(run);
-      else {
+      if (cell !== undefined) {
         free.delete(cell);
         this.#follow(cell, run);
-      }
+      } else if (run.isConnected) this.#elsewhere.add(key);
+      else absent.push(run);
     }
     if (absent.length > 0) void this.#offer(absent);
   }
@@ -114,6 +139,7 @@ export class CellReattacher {
 
   #follow(cell: CodeCell, { msgId, code }: RecentCell): void {
     if (sourceOf(cell) === '') cell.model.sharedModel.setSource(code);
+    this.#followed!.get(msgId)?.dispose();
     this.#followed!.set(msgId, new ReattachedCell(this.#kernel, cell, msgId));
   }
 

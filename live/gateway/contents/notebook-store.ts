@@ -41,6 +41,13 @@ interface SaveOptions {
   replaces: string | undefined;
 }
 
+export interface SaveOutcome {
+  /** whether the file did not exist before */
+  isNew: boolean;
+  /** whether a merge has made the file differ from what was sent */
+  differs?: boolean;
+}
+
 /** Hashes without blocking the event loop. */
 export async function sha256(bytes: Uint8Array): Promise<string> {
   return Buffer.from(await subtle.digest('SHA-256', bytes as Uint8Array<ArrayBuffer>)).toString(
@@ -74,16 +81,13 @@ export class NotebookStore {
     return { shown, hash };
   }
 
-  /**
-   * Returns true if the file did not exist before.
-   * @throws HttpError 409 if the file's changes cannot be merged, 412, 413
-   */
-  async save(access: Access, sent: SentNotebook, options: SaveOptions): Promise<boolean> {
+  /** @throws HttpError 409 if the file's changes cannot be merged, 412, 413 */
+  async save(access: Access, sent: SentNotebook, options: SaveOptions): Promise<SaveOutcome> {
     const { user, files, path } = access;
     const { readers } = this.#parts;
     const { reader } = sent;
     if (reader === undefined || options.replaces !== undefined)
-      return this.#write(access, sent, options);
+      return { isNew: await this.#write(access, sent, options) };
     const entry = await findWorkspaceEntry(files, path);
     return this.#saves.run(entry?.identity ?? path, async () => {
       // A client that goes on in a copy, after "Save as", has a second record.
@@ -103,7 +107,7 @@ export class NotebookStore {
         outline: reader.outline,
         hash: hash === sent.hash ? hash : '',
       });
-      return entry === undefined;
+      return { isNew: entry === undefined, differs: hash !== sent.hash };
     });
   }
 

@@ -17,7 +17,7 @@ import {
   respondWithContent,
   validationMessageField,
 } from './models.ts';
-import { NotebookStore, sha256 } from './notebook-store.ts';
+import { NotebookStore, type SaveOutcome, sha256 } from './notebook-store.ts';
 import { checkedPathSegments, isHiddenPath } from './path-resolver.ts';
 import { FileRequestQueue } from './request-queue.ts';
 import { updateSessionPathsAfterMove } from './sessions-of-moved-files.ts';
@@ -34,6 +34,11 @@ import type { WorkspaceEntry } from './workspace.ts';
 const TYPE = z.enum(['notebook', 'file', 'directory']);
 const FORMAT = z.enum(['json', 'text', 'base64']);
 const SHA256 = z.string().regex(/^[0-9a-f]{64}$/);
+/** Not in Jupyter's field `message`, which the classic notebook shows as a failed validation. */
+const MERGED_TEXT =
+  'The file differs from what was sent, because it was merged with the changes since this copy ' +
+  'was read. To replace the file, remove metadata.nbos_reader from the content and save again.';
+
 export const SAVE_FILE_BODY = z.object({
   type: TYPE,
   format: FORMAT.nullish(),
@@ -295,13 +300,15 @@ async function save(asked: Asked): Promise<Response> {
     );
   if (chunk != null) return saveChunk(asked, { type, mode }, chunk, data);
   const { notebook } = saved;
-  const isNew = await (notebook === undefined
-    ? files.write(path, data, mode, replaces)
-    : asked.notebooks.save(asked, { ...notebook, data }, { mode, replaces }));
+  const { isNew, differs }: SaveOutcome =
+    notebook === undefined
+      ? { isNew: await files.write(path, data, mode, replaces) }
+      : await asked.notebooks.save(asked, { ...notebook, data }, { mode, replaces });
   const hash = replaces === undefined ? null : (notebook?.hash ?? (await sha256(data)));
   const model = {
     ...contentsModelOf(await files.entry(path), type, hash),
     ...validationMessageField(notebook?.fault),
+    ...(differs && { nbos_merged: MERGED_TEXT }),
   };
   return context.json(model, isNew ? 201 : 200, locationHeaderOf(model.path));
 }

@@ -1,7 +1,7 @@
-import { existsSync } from 'node:fs';
-import { mkdir } from 'node:fs/promises';
+import { mkdir, stat } from 'node:fs/promises';
 import { join, relative, sep } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
+import { succeeds } from '../../../util/async/succeeds.ts';
 import type { User } from './known-users.ts';
 
 /** The folder that all replicas of all kernels share, and which parts of it users see. */
@@ -68,7 +68,8 @@ export async function createInitialFolders(
   const made: string[] = [];
   for (const user of users) {
     const names = accessibleFoldersOf(user, isShared);
-    if (names === undefined || existsSync(join(reached, user.id)) || !existsSync(reached)) continue;
+    if (names === undefined || (await succeeds(stat(join(reached, user.id))))) continue;
+    if (!(await succeeds(stat(reached)))) break;
     await makeFolders(settings, names);
     made.push(user.id);
   }

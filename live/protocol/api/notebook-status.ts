@@ -64,6 +64,8 @@ export interface RecentCell {
   msgId: string;
   /** Jupyter session id of the client that sent the execute_request */
   session: string;
+  /** whether that client is still connected, and so may yet save the cell */
+  isConnected?: boolean;
   cellId: string;
   code: string;
 }
@@ -83,6 +85,13 @@ export interface CellOutputs {
 export type NotebookControlReply =
   | ({ status: 'ok'; cells?: RecentCell[]; fork?: ForkAnswer } & NotebookStatus)
   | { status: 'error'; ename: string; evalue: string; traceback: string[] };
+
+export interface ProcessCrash {
+  /** how the process has died */
+  exit: string;
+  /** what it had that was not saved */
+  lost: string[];
+}
 
 /** A kernel's state, GPUs and variables, as reported to the kernel's own notebook. */
 export interface NotebookStatus {
@@ -167,6 +176,8 @@ export interface NotebookStatus {
    * message for the user on which cells the last shutdown ended; cleared when the next cell is sent
    */
   loss?: string;
+  /** set if the process of the last cell has died, until the next cell is sent */
+  crash?: ProcessCrash;
   /** what an administrator has done to the kernel since its owner's last cell */
   intervention?: { action: AdminIntervention['action']; by: string; text: string };
   /** the name with which `%undo` restores the variables from before the last shutdown */

@@ -13,27 +13,39 @@ export class CellMatching {
     this.#later = later;
   }
 
-  /** Pairs cells with equal id and equal source. */
-  unedited(): this {
-    return this.#byKey(({ id, source }) => id && `${id} ${source}`);
-  }
-
+  /**
+   * Pairs cells by their ids. Of two versions of one cell, either may have got a new id that names
+   * its origin, so among such versions an equal source counts first.
+   */
   byId(): this {
-    return this.#byKey(({ id }) => id);
+    return this.#byKey(({ id, source }) => id && `${id} ${source}`)
+      .#byKey(({ id, origin = id, source }) => origin && `${origin} ${source}`)
+      .#byKey(({ id }) => id)
+      .#byKey(({ id, origin = id }) => origin);
   }
 
-  /** Pairs cells with equal source. The notebook's two ends come first, for repeated sources. */
+  /**
+   * Pairs cells with equal source, because cut and paste and some tools change ids. An empty source
+   * says nothing about a cell. Nor does a repeated one, if other cells have kept their ids.
+   */
   bySource(): this {
+    if (this.laterOf.size > 0) {
+      const repeated = new Set([this.#earlier, this.#later].flatMap(repeatedSources));
+      return this.#byKey((cell) =>
+        cell.isEmpty || repeated.has(cell.source) ? undefined : cell.source,
+      );
+    }
+    // The notebook's two ends come first, for repeated sources.
     const lastEarlier = this.#earlier.length - 1;
     const lastLater = this.#later.length - 1;
     const pairsEqual = (earlier: number, later: number): boolean => {
       const source = this.#earlier[earlier]?.source;
       if (source === undefined || source !== this.#later[later]?.source) return false;
-      return this.#pair(earlier, later);
+      return this.#later[later]!.isEmpty || this.#pair(earlier, later);
     };
     for (let at = 0; pairsEqual(at, at);) at++;
     for (let back = 0; pairsEqual(lastEarlier - back, lastLater - back);) back++;
-    return this.#byKey(({ source }) => source);
+    return this.#byKey(({ source, isEmpty }) => (isEmpty ? undefined : source));
   }
 
   /**
@@ -72,4 +84,9 @@ export class CellMatching {
     this.earlierOf.set(later, earlier);
     return true;
   }
+}
+
+function repeatedSources(cells: readonly CellFingerprints[]): string[] {
+  const bySource = Map.groupBy(cells, ({ source }) => source);
+  return [...bySource].flatMap(([source, equal]) => (equal.length > 1 ? source : []));
 }

@@ -6,7 +6,7 @@ import {
   type MetadataFingerprints,
   type NotebookFingerprints,
 } from './fingerprints.ts';
-import type { ContentsCell, ContentsNotebook } from './model.ts';
+import { type ContentsCell, type ContentsNotebook, versionIdOf } from './model.ts';
 
 /** The tag of the other author's version of a cell that two authors have edited. */
 export const CONFLICT_TAG = 'conflicting-edit';
@@ -18,6 +18,7 @@ export interface MergeInput {
   /** the file as it is now */
   theirs: ContentsNotebook;
   digest: DigestFunction;
+  /** a random id that begins with eight hex digits */
   newId(): string;
 }
 
@@ -57,8 +58,7 @@ export function mergeNotebooks(input: MergeInput): MergedNotebook {
   const mine = versionsOf(input.mine, myOutline, base);
   const theirs = versionsOf(input.theirs, theirOutline, base);
   pairVersions(mine, theirs, input.base === undefined);
-  const shared = mine.filter(({ other }) => other !== undefined);
-  if (!isReordered(shared)) shared.sort((a, b) => a.other!.at - b.other!.at);
+  const shared = withMovesOfBoth(mine.filter(({ other }) => other !== undefined));
   const myGaps = gapsOf(mine, base);
   const theirGaps = gapsOf(theirs, base);
   const gapAfter = (mine: Gap, theirs: Gap): MergedCell[] =>
@@ -88,7 +88,7 @@ function withUniqueIds(cells: readonly MergedCell[], newId: () => string): Merge
     if (id === undefined) return each;
     const isTaken = seen.has(id) || (each.mineAt === undefined && own.has(id));
     if (!isTaken) seen.add(id);
-    return isTaken ? { ...each, cell: { ...each.cell, id: newId() } } : each;
+    return isTaken ? { ...each, cell: { ...each.cell, id: versionIdOf(id, newId()) } } : each;
   });
 }
 
@@ -97,12 +97,7 @@ function versionsOf(
   outline: NotebookFingerprints,
   base: NotebookFingerprints,
 ): Version[] {
-  // Equal source counts for more than an equal id, because one of two edits gets a new id.
-  const matching = new CellMatching(base.cells, outline.cells)
-    .unedited()
-    .bySource()
-    .byId()
-    .byPlace();
+  const matching = new CellMatching(base.cells, outline.cells).byId().bySource().byPlace();
   return cells.map((cell, at) => ({
     at,
     cell,
@@ -130,9 +125,30 @@ function pairVersions(mine: Version[], theirs: Version[], isBaseUnknown: boolean
   for (const [myAt, theirAt] of matching.laterOf) pair(myNew[myAt]!, theirNew[theirAt]!);
 }
 
-function isReordered(versions: readonly Version[]): boolean {
-  const places = versions.flatMap(({ baseAt }) => baseAt ?? []);
-  return places.some((place, at) => at > 0 && place < places[at - 1]!);
+/**
+ * Orders the cells that both authors have. Two cells change places if either author has swapped
+ * them, or if other swaps force them to.
+ */
+function withMovesOfBoth(mine: readonly Version[]): Version[] {
+  // A cell that both have added counts as if it had been behind its predecessor.
+  let rank = -1;
+  const ranks = new Map(mine.map((each) => [each, (rank = each.baseAt ?? rank)]));
+  const order: Version[] = [];
+  let myLast = -1;
+  let theirLast = -1;
+  for (const each of mine.toSorted((a, b) => ranks.get(a)! - ranks.get(b)!)) {
+    const theirAt = each.other!.at;
+    if (each.at > myLast && theirAt > theirLast) order.push(each);
+    else {
+      const firstOvertaken = order.findIndex(
+        ({ at, other }) => at > each.at || other!.at > theirAt,
+      );
+      order.splice(firstOvertaken, 0, each);
+    }
+    myLast = Math.max(myLast, each.at);
+    theirLast = Math.max(theirLast, theirAt);
+  }
+  return order;
 }
 
 /** A place between the cells that both authors have: after one of them, or at either end. */
@@ -187,11 +203,15 @@ function mergeCell(
     mine.outline[part] === theirs.outline[part]
       ? []
       : [mine, theirs].filter(({ outline }) => outline[part] !== before?.[part]);
-  const editors = changersOf('source');
+  const changers = changersOf('source');
+  // Like a deletion, clearing a cell gives way to an edit.
+  const writers = changers.filter(({ outline }) => !outline.isEmpty);
+  const editors = writers.length > 0 ? writers : changers.slice(0, 1);
   if (editors.length === 2) {
     const { metadata } = theirs.cell;
     const tags = [...new Set([metadata['tags'] ?? [], CONFLICT_TAG].flat())];
-    const copy = { ...theirs.cell, id: newId(), metadata: { ...metadata, tags } };
+    const id = versionIdOf(theirs.cell.id ?? mine.cell.id ?? newId(), newId());
+    const copy = { ...theirs.cell, id, metadata: { ...metadata, tags } };
     return [
       { cell: mine.cell, mineAt: mine.at },
       { cell: copy, isConflict: true },

@@ -100,3 +100,17 @@ export const EXEC_CELL_ID_DIGITS = 12;
 export function isExecCellId(id = ''): boolean {
   return id.length === EXEC_CELL_ID_DIGITS && /^[0-9a-f]+$/.test(id);
 }
+
+const VERSION_SUFFIX = /--[0-9a-f]{8}$/;
+/** nbformat allows ids of 64 characters, and the suffix needs ten. */
+const MAX_ORIGIN_CHARS = 54;
+
+/** The id for a second version of a cell. `random` begins with eight hex digits. */
+export function versionIdOf(id: string, random: string): string {
+  return `${originOfCellId(id)}--${random.slice(0, 8)}`;
+}
+
+/** What the ids of all versions of a cell have in common. */
+export function originOfCellId(id: string): string {
+  return id.replace(VERSION_SUFFIX, '').slice(0, MAX_ORIGIN_CHARS);
+}

@@ -1,6 +1,5 @@
 import { execFile } from 'node:child_process';
 import { createHash, randomUUID } from 'node:crypto';
-import { existsSync } from 'node:fs';
 import {
   mkdir,
   readdir,
@@ -13,6 +12,7 @@ import {
 } from 'node:fs/promises';
 import { basename, dirname, join, sep } from 'node:path';
 import { shellQuote } from '../../../../core/config/shell-quote.ts';
+import { succeeds } from '../../../../util/async/succeeds.ts';
 import { writeFileAtomically } from '../../../../util/files/atomic-write.ts';
 import type { UserDirectories } from '../user-folders.ts';
 import { inheritedEnvironment, type PackageEnvironment } from './env-vars.ts';
@@ -103,7 +103,7 @@ async function makePlace(
   }
   const prefix = join(packages, 'packages', nameOf(base));
   const earlier = earlierPackages ? [join(earlierPackages, 'packages', nameOf(base))] : [];
-  const below = earlier.filter((each) => existsSync(each));
+  const below = (await existsAny(earlier)) ? earlier : [];
   const sites = [...below.map((each) => sitePackages(each, base)), ...base.sites];
   await writePlace(prefix, { ...base, sites });
   const bins = [prefix, ...below].map((each) => join(each, 'bin'));
@@ -111,6 +111,11 @@ async function makePlace(
   await wrapScripts(base.prefix === '/usr' ? '/usr/local/bin' : own, own, bins);
   if (base.sites.length > 0) bins.push(own);
   return { python: join(prefix, 'bin', 'python'), prefix, bins };
+}
+
+/** Users' directories may be on a network file system, so nothing waits for them synchronously. */
+function existsAny(paths: readonly string[]): Promise<boolean> {
+  return succeeds(Promise.any(paths.map((path) => stat(path))));
 }
 
 /**
@@ -125,7 +130,8 @@ async function wrapScripts(
 ): Promise<void> {
   for (const name of await readdir(folder).catch(() => [])) {
     // Jupyter's commands find their templates below their interpreter's prefix.
-    if (name.startsWith('jupyter') || bins.some((bin) => existsSync(join(bin, name)))) continue;
+    if (name.startsWith('jupyter') || (await existsAny(bins.map((bin) => join(bin, name)))))
+      continue;
     const path = join(folder, name);
     const found = await stat(path).catch(() => undefined);
     if (!found?.isFile() || found.size > SCRIPT_BYTES) continue;

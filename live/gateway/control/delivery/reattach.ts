@@ -30,11 +30,13 @@ export function cellsForReloadedPage(
   session: string | undefined,
 ): RecentCell[] {
   kernel.mutable.clients.reattached = session;
+  const connected = new Set(Array.from(kernel.clients.links, (link) => link.session));
   return notebookCells(kernel)
     .filter(({ outputs }) => outputs !== 'saved')
     .map(({ submit }) => ({
       msgId: submit.msgId,
       session: submit.session,
+      isConnected: submit.session !== '' && connected.has(submit.session),
       ...cellSourceOf(submit),
     }));
 }

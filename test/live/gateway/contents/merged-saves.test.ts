@@ -49,6 +49,18 @@ test('saves of a tab that never reloads keep what others have added, edited and 
   assert.equal((await stored()).metadata, {}, "the reader's id is not stored");
 });
 
+test('the answer says if the file differs from what was sent, and how to replace it', async () => {
+  await write(cell('task'), cell('solution'));
+  const [kept, stripped] = [await read(), await read()];
+  stripped.cells.pop();
+  assert.is((await (await save(stripped)).json()).nbos_merged, undefined);
+  assert.match((await (await save(kept)).json()).nbos_merged, 'remove metadata.nbos_reader');
+  assert.is(await sources(), 'task');
+  delete kept.metadata['nbos_reader'];
+  assert.is((await (await save(kept)).json()).nbos_merged, undefined);
+  assert.is(await sources(), 'task solution');
+});
+
 test('two tabs of one user each merge from their own reading', async () => {
   await write(cell('a'));
   const early = await read();

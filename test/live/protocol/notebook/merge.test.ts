@@ -47,6 +47,9 @@ const CASES = {
   'takes the later of two runs': ['a b', 'a:1 b:4', 'a:3 b:2', 'a:3 b:4'],
   'follows a move, and leaves an appended cell last': ['a b c', 'c a b', 'a b c t', 'c a b t'],
   "follows the other's move": ['a b c', 'a m b c', 'c a b', 'c a m b'],
+  'keeps the moves of both': ['a b c d e', 'b a c d e', 'a b c e d', 'b a c e d'],
+  'keeps two moves that cross': ['a b c', 'b a c', 'a c b', 'c b a'],
+  'keeps a move of each past the other': ['a b c d', 'b c a d', 'a d b c', 'd b c a'],
 } as const;
 
 for (const [name, [base, mine, theirs, expected]] of Object.entries(CASES))
@@ -60,10 +63,30 @@ for (const [name, [base, mine, theirs, expected]] of Object.entries(CASES))
     });
   }
 
+/** Reads "a=x b=": the cell a with the source x, and the empty cell b. */
+function withSources(text: string): ContentsNotebook {
+  return notebook([...text.matchAll(/(\S+)=(\S*)/g)].map(([, id, source]) => cell(id!, source)));
+}
+
+const IDENTITIES = {
+  'keeps a copy of a cell that both have edited': ['a=1 t=t', 'a=2 t=t n=1', 'a=3 t=t', '2,3,t,1'],
+  'keeps once an empty cell that both have filled': ['a=1 e=', 'a=1 e=x', 'a=1 e=x n=', '1,x,'],
+  'follows a cell that was cut and pasted with a new id': ['a=1 b=2', 'b=2 n=1', 'a=3 b=2', '2,3'],
+  'deletes the right one of two equal cells': ['a=1 b=2 c=1', 'b=2 c=1', 'a=1 b=2 c=3', '2,3'],
+  'lets an edit outlive the clearing of its cell': ['a=1', 'a=', 'a=2', '2'],
+  'finds its own version after a conflict': ['a=2', 'a=4', 'a=3 a--0123abcd=2', '3,4'],
+} as const;
+
+for (const [name, versions] of Object.entries(IDENTITIES))
+  test(`mergeNotebooks ${name}`, () => {
+    const [base, mine, theirs] = versions.map(withSources);
+    assert.is(sourcesOf(merge(base, mine!, theirs!)).join(), versions[3]);
+  });
+
 test("mergeNotebooks tags the other's version of a cell, and gives it a new id", () => {
   const [own, other] = merge(parse('a'), parse('a2'), parse('a3')).cells;
   assert.equal([own!.id, own!.metadata, other!.metadata], ['a', {}, { tags: [CONFLICT_TAG] }]);
-  assert.is.not(other!.id, 'a');
+  assert.match(other!.id!, /^a--[0-9a-f]{8}$/);
 });
 
 test('mergeNotebooks merges metadata by key', () => {
@@ -96,22 +119,27 @@ test('mergeNotebooks without a base keeps every source once', () => {
     ]);
 });
 
+const versionOf = ({ metadata }: ContentsCell): number => metadata['version'] as number;
+
 /**
- * Writers edit their own copies, and save or follow the file at random. Every source is unique, so
- * it must be in the final file exactly if no writer has deleted or edited it.
+ * Writers edit their own copies, and save or follow the file at random. Each text that a writer
+ * puts into a cell is a version, which must be in the final file exactly if no writer has deleted
+ * or edited it. Without ids, cells are known by their sources, so those are unique.
+ * Returns how many versions were expected, and how many of these were excused.
  */
-function playWriters(seed: number, hasIds: boolean): void {
+function playWriters(seed: number, hasIds: boolean): [number, number] {
   const random = seedrandom.alea(`${seed}`);
   const below = (limit: number): number => Math.floor(random() * limit);
   const form = (each: ContentsNotebook): ContentsNotebook => (hasIds ? each : withoutIds(each));
-  let made = 0;
-  const written = new Set<string>();
-  const replaced = new Set<string>();
-  const newSource = (): string => {
-    written.add(`s${++made}`);
-    return `s${made}`;
-  };
-  let file = form(notebook([1, 2, 3].map(() => cell(randomUUID(), newSource()))));
+  const versions: { source: string; line: number; isReplaced?: true }[] = [];
+  /** A line is a cell with all that edits have made of it. */
+  const deletedLines = new Set<number>();
+  const write = (id: string, source: string, line = versions.length): ContentsCell => ({
+    ...cell(id, source),
+    metadata: { version: versions.push({ source, line }) - 1 },
+  });
+  const unique = (): string => `s${versions.length}`;
+  let file = form(notebook([1, 2, 3].map(() => write(randomUUID(), unique()))));
   const writers = [1, 2, 3].map(() => ({ base: file, own: file }));
   const save = (writer: (typeof writers)[number]): void => {
     file = form(merge(writer.base, writer.own, file));
@@ -121,29 +149,73 @@ function playWriters(seed: number, hasIds: boolean): void {
     const writer = writers[below(writers.length)]!;
     const cells = [...writer.own.cells];
     const at = below(cells.length);
-    const action = cells.length === 0 ? 0 : below(8);
-    if (action <= 1) cells.splice(below(cells.length + 1), 0, cell(randomUUID(), newSource()));
-    else if (action === 2) replaced.add(cells.splice(at, 1)[0]!.source);
-    else if (action === 3) {
-      replaced.add(cells[at]!.source);
-      cells[at] = { ...cells[at]!, source: newSource() };
-    } else if (action === 4) cells[at] = cell(cells[at]!.id!, cells[at]!.source, step + 1);
+    const chosen = cells[at]!;
+    const add = (source: string) =>
+      cells.splice(below(cells.length + 1), 0, write(randomUUID(), hasIds ? source : unique()));
+    const action = cells.length === 0 ? 0 : below(10);
+    if (action === 2 || action === 3) versions[versionOf(chosen)]!.isReplaced = true;
+    if (action === 0) add(unique());
+    else if (action === 1) add(['', '', 'model.eval()'][below(3)]!);
+    else if (action === 2) deletedLines.add(versions[versionOf(cells.splice(at, 1)[0]!)]!.line);
+    else if (action === 3)
+      cells[at] = write(chosen.id!, unique(), versions[versionOf(chosen)]!.line);
+    else if (action === 4) cells[at] = { ...chosen, execution_count: step + 1 };
     else if (action === 5) cells.splice(below(cells.length), 0, ...cells.splice(at, 1));
+    else if (action === 6) add(chosen.source);
     writer.own = form(notebook(cells));
-    if (action === 6) save(writer);
-    if (action === 7)
+    if (action === 7 || action === 8) save(writer);
+    if (action >= 8)
       Object.assign(writer, { own: form(merge(writer.base, writer.own, file)), base: file });
   }
   writers.forEach(save);
-  const expected = [...written].filter((source) => !replaced.has(source));
   const repeat = `NBOS_SEED=${seed} npm test -- notebook/merge`;
-  assert.equal(sourcesOf(file).sort(), expected.sort(), repeat);
+  // A cell that is added while an equal one is deleted cannot be told from a cut and paste.
+  const mayBePasted = (source: string): boolean =>
+    source !== '' && versions.some((each) => each.source === source && deletedLines.has(each.line));
+  const missing = versions.flatMap(({ source, isReplaced }) => (isReplaced ? [] : source));
+  const expected = missing.length;
+  const surplus: string[] = [];
+  for (const source of sourcesOf(file))
+    if (missing.includes(source)) missing.splice(missing.indexOf(source), 1);
+    else surplus.push(source);
+  const unexcused = (sources: string[]) => sources.filter((each) => !hasIds || !mayBePasted(each));
+  assert.equal([unexcused(missing), unexcused(surplus)], [[], []], repeat);
   if (hasIds) assert.is(new Set(file.cells.map(({ id }) => id)).size, file.cells.length, repeat);
+  return [expected, missing.length + surplus.length];
 }
 
 for (const hasIds of [true, false])
   test(`three writers lose no cell and revive none, ${hasIds ? 'with' : 'without'} ids`, () => {
-    for (const seed of seedsWith(seedCount(400), [1_200_005, 1_201_211])) playWriters(seed, hasIds);
+    const seeds = seedsWith(seedCount(400), [1_200_005, 1_201_211]);
+    const counts = Array.from(seeds, (seed) => playWriters(seed, hasIds));
+    const [expected, excused] = [0, 1].map((at) =>
+      counts.reduce((sum, each) => sum + each[at]!, 0),
+    );
+    const told = `${excused} of ${expected} cells were excused as cut and pasted`;
+    if (hasIds) console.log(told);
+    assert.ok(excused! <= 3 + expected! / 50, told);
   });
+
+test('every pair of cells that either author has swapped is swapped after the merge', () => {
+  for (const seed of seedsWith(seedCount(200), [])) {
+    const random = seedrandom.alea(`${seed}`);
+    const base = [...'abcdefgh'];
+    const moved = (): string[] => {
+      const order = [...base];
+      for (let moves = 0; moves < 2; moves++)
+        order.splice(random() * base.length, 0, ...order.splice(random() * base.length, 1));
+      return order;
+    };
+    const [mine, theirs] = [moved(), moved()];
+    const merged = (one: string[], other: string[]): string[] =>
+      sourcesOf(merge(parse(base.join(' ')), parse(one.join(' ')), parse(other.join(' '))));
+    const swapsOf = (order: string[]): string[] =>
+      order.flatMap((one, at) => order.slice(at).flatMap((two) => (two < one ? one + two : [])));
+    const swaps = swapsOf(merged(mine, theirs));
+    for (const swap of [mine, theirs].flatMap(swapsOf)) assert.ok(swaps.includes(swap), `${seed}`);
+    assert.equal(merged(mine, theirs), merged(theirs, mine));
+    assert.equal(merged(mine, base), mine);
+  }
+});
 
 test.run();

@@ -6,23 +6,19 @@ type Change = (step: () => void) => void;
 
 /**
  * Changes an open notebook from `mine`, its present content, to `merged`. Only what differs is
- * touched, so that editors keep their cursors, and running cells their outputs.
+ * touched, so that editors keep their cursors, and running cells their outputs. If cells have
+ * moved, those with a `preferred` index stay, and the others are made anew.
  */
 export function applyMerge(
   model: NotebookModel,
   mine: ContentsNotebook,
   merged: MergedNotebook,
-  activeId: string | undefined,
+  preferred: readonly number[],
 ): void {
   const { sharedModel } = model;
-  // The user's Undo must not take back another author's work.
-  const change: Change = (step) => sharedModel.transact(step, false);
+  const change = unrecordedChangeOf(model);
   const models = [...model.cells];
-  const inUse = [
-    models.findIndex(({ id }) => id === activeId),
-    ...models.flatMap(({ executionState }, at) => (executionState === 'running' ? at : [])),
-  ];
-  const staying = stayingCells(mine, merged.cells, inUse);
+  const staying = stayingCells(mine, merged.cells, preferred);
   for (const at of [...models.keys()].reverse())
     if (!staying.has(at)) change(() => sharedModel.deleteCell(at));
   for (const [at, { cell, mineAt = -1 }] of merged.cells.entries())
@@ -32,10 +28,12 @@ export function applyMerge(
     change(() => sharedModel.setMetadata(merged.metadata));
 }
 
-/**
- * The indexes of the cells that can stay in the page. JupyterLab moves a cell, or changes its type,
- * by making it anew. If cells have moved, the `preferred` ones stay and the others move.
- */
+/** The user's Undo must not take back another author's work. */
+export function unrecordedChangeOf({ sharedModel }: NotebookModel): Change {
+  return (step) => sharedModel.transact(step, false);
+}
+
+/** JupyterLab moves a cell, or changes its type, by making it anew. */
 function stayingCells(
   mine: ContentsNotebook,
   cells: readonly MergedCell[],
@@ -54,7 +52,12 @@ function stayingCells(
   return new Set(staying);
 }
 
-function updateCell(model: CellModel, old: ContentsCell, now: ContentsCell, change: Change): void {
+export function updateCell(
+  model: CellModel,
+  old: ContentsCell,
+  now: ContentsCell,
+  change: Change,
+): void {
   const shared = model.sharedModel;
   if (old.source !== now.source) change(() => updateSource(shared, old.source, now.source));
   if (!isEqual(old.attachments, now.attachments))

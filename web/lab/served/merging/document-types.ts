@@ -9,6 +9,7 @@ export interface CellModel {
   readonly executionState?: 'running' | 'idle';
   readonly sharedModel: {
     execution_count: number | null;
+    getSource(): string;
     updateSource(start: number, end: number, text: string): void;
     setOutputs(outputs: unknown[]): void;
     setMetadata(metadata: object): void;
@@ -21,6 +22,11 @@ export interface NotebookModel {
   readonly contentChanged: Signal;
   readonly cells: Iterable<CellModel>;
   readonly sharedModel: {
+    /** One signal for each transaction. `cellsChange` is set if cells have come or gone. */
+    readonly changed: Signal<{ cellsChange?: unknown }>;
+    undo(): void;
+    redo(): void;
+    clearUndoHistory(): void;
     transact(change: () => void, isUndoable: boolean): void;
     insertCell(at: number, cell: ContentsCell): void;
     deleteCell(at: number): void;

@@ -1,10 +1,10 @@
-import { CONFLICT_TAG, type MergedNotebook } from '../../../../live/protocol/notebook/merge.ts';
 import type { ContentsNotebook } from '../../../../live/protocol/notebook/model.ts';
 import type { Application, LabModules, NotebookPanel } from '../../jupyterlab-types.ts';
-import { applyMerge } from './apply-merge.ts';
+import { CellHistoryGuard } from './cell-history.ts';
 import type { DocumentContext, FileModel, LabContentsService } from './document-types.ts';
 import { NotebookFileSync } from './notebook-file-sync.ts';
 import { RemovedCellsNotifier } from './removed-cells.ts';
+import { showMerge } from './show-merge.ts';
 
 const POLL_MS = 600;
 
@@ -48,15 +48,20 @@ export function mergeExternalChanges(lab: LabModules, app: Application): void {
     const panels = (): NotebookPanel[] =>
       widgetsAt(context.path).filter((each) => followed.has(each.context!)) as NotebookPanel[];
     const removedCells = new RemovedCellsNotifier(lab, context);
-    const file = new NotebookFileSync(context, plain, (mine, merged) => {
-      const current = panels().find((each) => each === app.shell.currentWidget) ?? panels()[0];
-      showMerge(lab, context, current, mine, merged);
-      removedCells.afterMerge(mine, merged);
-    });
     const { model } = context;
+    const history = new CellHistoryGuard(model);
+    const file = new NotebookFileSync(context, plain, {
+      showMerge: (mine, merged) => {
+        const current = panels().find((each) => each === app.shell.currentWidget) ?? panels()[0];
+        history.around(() => showMerge(lab, context, current, mine, merged));
+        removedCells.afterMerge(mine, merged);
+      },
+      beforeSave: (deletedIds) => removedCells.tellOtherTabs(deletedIds),
+    });
     const fromJSON = model.fromJSON.bind(model);
     model.fromJSON = (content) => {
       fromJSON(content);
+      history.reset();
       if (loaded.has(content)) file.setBase(loaded.get(content)!);
     };
     followed.set(context, file);
@@ -74,21 +79,4 @@ export function mergeExternalChanges(lab: LabModules, app: Application): void {
     createNew: ({ context }) =>
       void (followed.has(context) || follow(context as unknown as DocumentContext)),
   });
-}
-
-function showMerge(
-  lab: LabModules,
-  { model, path }: DocumentContext,
-  panel: NotebookPanel | undefined,
-  mine: ContentsNotebook,
-  merged: MergedNotebook,
-): void {
-  const wasDirty = model.dirty;
-  applyMerge(model, mine, merged, panel?.content.activeCell?.model.id);
-  const hasConflict = merged.cells.some(({ isConflict }) => isConflict);
-  model.dirty = wasDirty || hasConflict;
-  if (!hasConflict) return;
-  const name = path.split('/').at(-1);
-  const text = `Somebody else has edited the same cell of ${name}. Their version is below yours, tagged ${CONFLICT_TAG}.`;
-  lab.Notification.warning(text, { autoClose: false });
 }

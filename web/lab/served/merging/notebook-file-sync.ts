@@ -28,14 +28,18 @@ function statusOf(error: unknown): number | undefined {
   return (error as { response?: Response }).response?.status;
 }
 
-/** Shows a merge in the page. `mine` is the page's present content. */
-export type MergeDisplayCallback = (mine: ContentsNotebook, merged: MergedNotebook) => void;
+export interface FileSyncCallbacks {
+  /** `mine` is the page's present content. */
+  showMerge(mine: ContentsNotebook, merged: MergedNotebook): void;
+  /** Gets the ids of the cells that the save removes from the file. */
+  beforeSave(deletedIds: string[]): void;
+}
 
 /** Keeps one open notebook in step with its file. */
 export class NotebookFileSync {
   readonly context: DocumentContext;
   readonly #contents: LabContentsService;
-  readonly #show: MergeDisplayCallback;
+  readonly #page: FileSyncCallbacks;
   readonly #queue = pLimit(1);
   /** the version of the file whose changes the page has; undefined until the page has loaded it */
   #base: { outline: NotebookFingerprints; hash: string | undefined } | undefined;
@@ -45,10 +49,10 @@ export class NotebookFileSync {
   #mayOverwrite = false;
 
   /** `contents` is JupyterLab's own service, without merging. */
-  constructor(context: DocumentContext, contents: LabContentsService, show: MergeDisplayCallback) {
+  constructor(context: DocumentContext, contents: LabContentsService, page: FileSyncCallbacks) {
     this.context = context;
     this.#contents = contents;
-    this.#show = show;
+    this.#page = page;
   }
 
   /** Reads the file after any merge or save that is under way. */
@@ -99,6 +103,9 @@ export class NotebookFileSync {
           hasChanged = true;
         };
         model.contentChanged.connect(onChange);
+        const present = new Set(content.cells.map(({ id }) => id));
+        const read = this.#base?.outline.cells.flatMap(({ id }) => id ?? []) ?? [];
+        this.#page.beforeSave(read.filter((id) => !present.has(id)));
         const replaces = this.#mayOverwrite ? undefined : this.#base?.hash;
         try {
           const saved = await this.#contents.save(this.context.path, {
@@ -135,7 +142,8 @@ export class NotebookFileSync {
     fillMissingCellFields(theirs.cells);
     if (notebookSchemaError(theirs) !== '') return false;
     const mine = this.context.model.toJSON();
-    this.#show(mine, mergeNotebooks({ base: this.#base.outline, mine, theirs, digest, newId }));
+    const base = this.#base.outline;
+    this.#page.showMerge(mine, mergeNotebooks({ base, mine, theirs, digest, newId }));
     this.setBase(file);
     return true;
   }

@@ -1,0 +1,51 @@
+import { CONFLICT_TAG, type MergedNotebook } from '../../../../live/protocol/notebook/merge.ts';
+import type { ContentsNotebook } from '../../../../live/protocol/notebook/model.ts';
+import type { LabModules, NotebookPanel } from '../../jupyterlab-types.ts';
+import { reattachRemadeCells } from '../../reattachment.ts';
+import { applyMerge } from './apply-merge.ts';
+import type { DocumentContext } from './document-types.ts';
+
+/** Shows a merge in a notebook. Its cursor and its running outputs stay with their cells. */
+export function showMerge(
+  lab: LabModules,
+  { model, path }: DocumentContext,
+  panel: NotebookPanel | undefined,
+  mine: ContentsNotebook,
+  merged: MergedNotebook,
+): void {
+  const wasDirty = model.dirty;
+  const before = [...model.cells];
+  const activeAt = panel?.content.activeCellIndex ?? -1;
+  const editedAt = panel?.content.mode === 'edit' ? activeAt : -1;
+  const running = before.flatMap(({ executionState }, at) =>
+    executionState === 'running' ? at : [],
+  );
+  const shown = withCellAt(editedAt, mine, merged);
+  // Output can be fetched again, but keys that reach no editor would act as commands.
+  applyMerge(model, mine, shown, [editedAt, ...running, activeAt]);
+  const now = [...model.cells];
+  const placeOf = (at: number): number => shown.cells.findIndex(({ mineAt }) => mineAt === at);
+  const isRemade = (at: number): boolean => placeOf(at) >= 0 && now[placeOf(at)] !== before[at];
+  reattachRemadeCells(
+    model,
+    running.filter(isRemade).map((at) => now[placeOf(at)]!.id),
+  );
+  if (panel && placeOf(activeAt) >= 0) panel.content.activeCellIndex = placeOf(activeAt);
+  if (panel && isRemade(editedAt)) panel.content.mode = 'edit';
+  const hasConflict = merged.cells.some(({ isConflict }) => isConflict);
+  model.dirty = wasDirty || hasConflict;
+  if (!hasConflict) return;
+  const name = path.split('/').at(-1);
+  const text = `Somebody else has edited the same cell of ${name}. Their version is below yours, tagged ${CONFLICT_TAG}.`;
+  lab.Notification.warning(text, { autoClose: false });
+}
+
+/** Empties the cell at this index of `mine` instead of deleting it, so that typing stays there. */
+function withCellAt(at: number, mine: ContentsNotebook, merged: MergedNotebook): MergedNotebook {
+  const own = mine.cells[at];
+  if (own === undefined || merged.cells.some(({ mineAt }) => mineAt === at)) return merged;
+  const result = own.cell_type === 'code' && { outputs: [], execution_count: null };
+  const cell = { ...own, source: '', ...result };
+  const place = merged.cells.findLastIndex(({ mineAt = Infinity }) => mineAt < at) + 1;
+  return { ...merged, cells: merged.cells.toSpliced(place, 0, { cell, mineAt: at }) };
+}
