@@ -57,7 +57,7 @@ const OBJECTIONS: Readonly<Record<PreemptionObjection, string>> = {
 };
 
 const ORIGINS: Readonly<Record<NonNullable<GpuMemoryShortage['origin']>, string>> = {
-  context: 'It needs GPU memory to start CUDA.',
+  context: 'That is what it takes to start CUDA.',
   repeat:
     'It gets a whole GPU, because the same code has just failed. Changed code does not wait for that.',
   sweep: 'That is what a running job of the same program holds.',
@@ -109,7 +109,7 @@ function shortageText(
   gbText: (mb: number) => string,
 ): string[] {
   if (needMb <= roomMb) return [];
-  if (origin === 'context' || origin === 'repeat') return [ORIGINS[origin]];
+  if (origin === 'repeat') return [ORIGINS[origin]];
   if (gbText(needMb) === gbText(roomMb))
     return [
       `It needs a little more than the ${gbText(roomMb)} of GPU memory that others leave it.`,

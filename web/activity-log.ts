@@ -12,6 +12,7 @@ import {
   INTERVENTION_VERBS,
 } from '../live/protocol/api/admin-interventions.ts';
 import { jobIdOf } from '../live/protocol/api/job-name.ts';
+import { SITE_CHANGES, type SiteChange } from '../live/protocol/api/site-changes.ts';
 import { notebookDisplayName } from './display-text.ts';
 import type { ActivityEvent, ActivityEventKind } from './model/view-types.ts';
 
@@ -126,6 +127,14 @@ export function interventionLine({
   const name = titleOf(path, kernel, user);
   const text = `was ${INTERVENTION_VERBS[action]} by ${by}`;
   return { key: `by ${at}`, at, kind: 'deeds', notebook: kernel, user, name, text, isBad: false };
+}
+
+export function siteChangeLine(change: SiteChange): ActivityLine {
+  const { at, by, action, subject } = change;
+  const { of, text: textOf } = SITE_CHANGES[action];
+  const name = { user: subject, host: `Host ${subject}`, gateway: 'The gateway' }[of];
+  const text = `${textOf(change)} by ${by}`;
+  return { key: `change ${at}`, at, kind: 'deeds', notebook: undefined, name, text, isBad: false };
 }
 
 /** Converts an event to a log line, or to none if the user may not see the event's notebook. */

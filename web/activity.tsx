@@ -5,8 +5,9 @@ import {
   type ActivityLine,
   activityLinesOf,
   interventionLine,
+  siteChangeLine,
 } from './activity-log.ts';
-import { useInterventions } from './admin-interventions.ts';
+import { useInterventions, useSiteChanges } from './admin-interventions.ts';
 import { type UserAction, userActions } from './kernel-actions.tsx';
 import type { ActivityEvent } from './model/view-types.ts';
 import { toggleNotebookSelection } from './state-badge.tsx';
@@ -34,6 +35,7 @@ export function ActivityLog({
 }) {
   const actions = [
     ...useInterventions().map(interventionLine),
+    ...useSiteChanges().map(siteChangeLine),
     ...userActions.value.filter(({ isRecorded }) => !isRecorded).map(ofDeed),
   ].filter(({ at }) => until === undefined || at <= until);
   const lines = [...activityLinesOf(happenings ?? []), ...actions]

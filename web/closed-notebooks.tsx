@@ -2,6 +2,7 @@ import { useState } from 'preact/hooks';
 import type { ClosedNotebook } from '../live/protocol/api/admin-types.ts';
 import { formatUtcDay } from '../live/protocol/log/entries.ts';
 import { requestGateway } from './gateway-request.ts';
+import { NotebookLink } from './notebook-link.tsx';
 import { usePolled } from './use-polled.ts';
 
 /** The user's closed notebooks whose variables take disk space. Shows nothing if there are none. */
@@ -21,7 +22,8 @@ export function ClosedNotebooks() {
       <h2>Closed notebooks</h2>
       {all.map((each) => (
         <article key={each.id}>
-          {each.path}: <b>{Number(each.mb.toFixed(1))} MB</b>{' '}
+          <NotebookLink path={each.path} />:{' '}
+          <b>{each.mb < 1 ? 'under 1' : Number(each.mb.toFixed(1))} MB</b>{' '}
           <button type="button" onClick={() => remove(each)}>
             Delete variables
           </button>

@@ -197,7 +197,8 @@ function Segment({ holder, kind, place, state, share, canChoose }: SegmentProps)
   const memoryMb = holder.neededMb ?? holder.memoryMb;
   const isNamedAfterUser = user !== '' && holderNameText(holder).startsWith(`${user}-`);
   const what = isNamedAfterUser ? '' : holderNameText(holder);
-  const details = memoryMb === 0 ? state : `${gpuMemorySizeText(memoryMb)}, ${state}`;
+  const needs = holder.neededMb === undefined ? '' : 'needs ';
+  const details = memoryMb === 0 ? state : `${needs}${gpuMemorySizeText(memoryMb)}, ${state}`;
   const title = `${place}: ${`${user} ${what}`.trim()}, ${details}`;
   const shared = {
     class: `holder ${kind}${kernel === undefined ? ' unnamed' : ''}`,

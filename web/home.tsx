@@ -10,6 +10,7 @@ import { freeGpusText, usageRows } from './free-gpus-and-usage-text.ts';
 import { GpuBars } from './gpu-bars.tsx';
 import type { HostRow, NotebookRow } from './host-and-notebook-rows.ts';
 import { JobList } from './jobs.tsx';
+import { NotebookLink } from './notebook-link.tsx';
 import { NotebookStateBadge } from './state-badge.tsx';
 import { dateTimeText } from './time-format.ts';
 import { usePolled } from './use-polled.ts';
@@ -17,14 +18,6 @@ import { usePolled } from './use-polled.ts';
 const SHOWN_MS = 7 * 86_400_000;
 const MAX_SHOWN = 5;
 const opened = signal('');
-
-/**
- * JupyterLab's address. It is absolute, because the page's base may hold an administrator's key.
- */
-export function labUrl(path = ''): string {
-  const tree = path && `/tree/${path.split('/').map(encodeURIComponent).join('/')}`;
-  return new URL(`lab${tree}`, location.href).href;
-}
 
 interface HomeProps {
   status: SystemStatus;
@@ -45,11 +38,7 @@ export function HomePage({ status, hosts, usage, notebooks }: HomeProps) {
           {own.length === 0 && <p class="empty">You have no open notebook.</p>}
           {own.map(({ id, name, state, why, kernel }) => (
             <article key={id}>
-              {/^[^/].*\.ipynb$/.test(name) && name === kernel?.path ? (
-                <a href={labUrl(name)}>{name}</a>
-              ) : (
-                name
-              )}{' '}
+              {name === kernel?.path ? <NotebookLink path={name} /> : name}{' '}
               <NotebookStateBadge state={state} />
               <small>{why}</small>
             </article>

@@ -7,7 +7,7 @@ import { PeoplePage } from './admin/people.tsx';
 import { ConfirmationDialog } from './dialog.tsx';
 import { GpuOccupancySection } from './gpu-occupancy.tsx';
 import { HealthSummary } from './health.tsx';
-import { HomePage, labUrl } from './home.tsx';
+import { HomePage } from './home.tsx';
 import {
   closedNotebookRow,
   hostRows,
@@ -27,6 +27,7 @@ import {
   viewedRun,
 } from './model/signals.ts';
 import { NotebookDetails } from './notebook-details.tsx';
+import { labUrl } from './notebook-link.tsx';
 import { NotebookTable } from './notebook-table.tsx';
 import {
   dashboardUrlOf,

@@ -288,7 +288,8 @@ function waiterOf({ hosts, sessions }: SchedulerState, cell: Execution, at: numb
     session: id,
     state: 'waiting',
     memoryMb: proc !== undefined && isOnGpu(proc) ? neededMb - keptMb : neededMb,
-    neededMb,
+    // The plan also has the safety margin, and the memory with which CUDA starts.
+    neededMb: Math.max(neededMb, cell.wait?.reason === 'memory' ? cell.wait.shortage.needMb : 0),
     forMs: at - cell.waitingSince,
     ...(proc?.state === 'parked' && { isParked: true as const }),
   };

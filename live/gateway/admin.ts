@@ -28,6 +28,7 @@ import type {
 import { HOST_SHORTAGE_HINT } from '../protocol/api/host-shortage.ts';
 import { stuckDrainProblems } from '../protocol/api/host-stop-risks.ts';
 import { JOB_SESSION_ID } from '../protocol/api/job-types.ts';
+import type { SiteChange } from '../protocol/api/site-changes.ts';
 import { ownErrorIn } from '../protocol/jupyter/own-errors.ts';
 import { SHARED_KEY_PAIR_NAME } from '../protocol/keys/host-keys.ts';
 import { senderOf } from '../protocol/log/cell-sender.ts';
@@ -68,6 +69,7 @@ import { saveStatusOf } from './control/kernels/save-status.ts';
 import type { GatewayLimits } from './limits.ts';
 import type { DiskSpaceMonitor } from './record/disk-monitor.ts';
 import type { JournalChunkReader } from './record/journal-files.ts';
+import type { SiteChangeLog } from './site-change-log.ts';
 import type { User } from './users/known-users.ts';
 
 export interface AdminOptions {
@@ -82,6 +84,7 @@ export interface AdminOptions {
   journal: () => AsyncIterable<JournalLine>;
   parts: JournalChunkReader;
   disks?: DiskSpaceMonitor;
+  siteChanges?: SiteChangeLog;
   startCommandOf?: ((host: string) => string | undefined) | undefined;
   problems?: () => NonNullable<SystemStatus['problems']>;
   jobLogBytes?: (user: string) => number;
@@ -160,7 +163,10 @@ export class GatewayAdmin {
         .map(({ what, advice }) => ({ what, advice })),
       ...(user.admin ? stuckDrainProblems({ hosts, kernels }) : []),
     ];
-    const { latestAt } = controlPlane.interventions;
+    const latestAt = Math.max(
+      controlPlane.interventions.latestAt,
+      this.#options.siteChanges?.latestAt ?? 0,
+    );
     const idleBatch = user.admin && controlPlane.idleBatch.status;
     return {
       gateway: {
@@ -195,6 +201,15 @@ export class GatewayAdmin {
 
   interventions(user: User): AdminIntervention[] {
     return this.#options.controlPlane.interventions.seenBy(user);
+  }
+
+  siteChanges(user: User): SiteChange[] {
+    return this.#options.siteChanges?.seenBy(user) ?? [];
+  }
+
+  /** Call when a change has been made. */
+  recordChange(by: User, change: Omit<SiteChange, 'at' | 'by'>): void {
+    this.#options.siteChanges?.add({ by: by.id, ...change });
   }
 
   #kernel(kernel: LiveKernel, notebookState: NotebookState, viewer: User): KernelStatus {

@@ -23,6 +23,7 @@ const GATEWAY_FILES = [
   'secret-names.json',
   'jobs.json',
   'interventions.json',
+  'site-changes.json',
 ];
 export const USAGE_FOLDER = 'gateway/usage';
 /** Users' settings in JupyterLab. */

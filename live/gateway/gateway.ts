@@ -59,6 +59,7 @@ import { RunReportWriter } from './record/run-report-writer.ts';
 import { registerGpuSecondsCounter } from './record/usage-metrics.ts';
 import { type HttpOptions, type HttpServer, serveHttp } from './server/api/serve.ts';
 import { type LabSearchPaths, ServedJupyterLab } from './server/lab/served-jupyterlab.ts';
+import { SiteChangeLog } from './site-change-log.ts';
 import { createInitialFolders, type WorkspaceSettings } from './users/folders.ts';
 import {
   FIRST_ADMIN_NAME,
@@ -346,6 +347,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
     journal: () => recording.journal.lines(),
     parts: recording.journal.parts,
     disks,
+    siteChanges: new SiteChangeLog(join(data, 'gateway'), log),
     startCommandOf: options.startCommandOf,
     problems: createDoctorProblemsReader(data),
     jobLogBytes: (id) =>

@@ -45,5 +45,9 @@ export { parseUserName, userNamesInClassList } from './users/class-list.ts';
 export { AmbiguousColumnError, readClassTable } from './users/class-list-table.ts';
 export { isInsideFolder, SHARED_FOLDER, type WorkspaceSettings } from './users/folders.ts';
 export { assertValidUserName, lowerCaseUserName } from './users/names.ts';
-export { pathSecretOfToken, userNamesInTokenFile } from './users/user-tokens.ts';
+export {
+  pathSecretOfToken,
+  refuseReservedName,
+  userNamesInTokenFile,
+} from './users/user-tokens.ts';
 export type { WorkloadDependencies } from './workloads/create-workload-control.ts';

@@ -1,9 +1,12 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { Readable } from 'node:stream';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { readUserNames } from '../../cli/live/people/read-user-names.ts';
+import { userNamesInClassList } from '../../live/gateway/users/class-list.ts';
+import { readClassTable } from '../../live/gateway/users/class-list-table.ts';
 
 async function namesIn(text: string | Buffer, column?: string): Promise<string[]> {
   const folder = mkdtempSync(join(tmpdir(), 'nbos-class-'));
@@ -43,6 +46,20 @@ test('a username that looks like a heading does not drop the names above it', as
   assert.equal(await namesIn('ann\nlogin\nbob'), ['ann', 'login', 'bob']);
 });
 
+test('each line that gives no user is named', async () => {
+  const text = 'CS101,\nGroup,Login\n#1,ann\n# left,bob\n#N/A,cy\n"A,dee\nB",eve\n#REF!,fay';
+  const table = await readClassTable('list', Readable.from([Buffer.from(text)]));
+  const notes: string[] = [];
+  const names = userNamesInClassList('list', table, (note) => notes.push(note));
+  assert.equal(names, ['ann', 'cy', 'eve', 'fay']);
+  assert.equal(notes.slice(1), [
+    'list, line 1: skipped as a title',
+    'list, line 4: skipped as a comment',
+    'list, line 6: this row goes on to line 7, because of a line break in quotes',
+  ]);
+  assert.equal(await namesIn('#1,ann\n#2,bob', '2'), ['ann', 'bob']);
+});
+
 test('an ambiguous class list is refused with the reason', async () => {
   for (const [text, cause] of [
     ['Alpha, Sam;salpha\nBeta, Sam;sbeta', 'column 2: "salpha", "sbeta"'],
@@ -56,6 +73,9 @@ test('an ambiguous class list is refused with the reason', async () => {
     ['ann\nno name', 'line 2: "no name"'],
     ['Name,Login\nAlpha, Sam,salpha', 'line 2: more fields'],
     ['Student ID\n2.02E+07', 'formatted number'],
+    ['Login,Name\nann,Ann\n#N/A,Bob', 'line 3: "#n/a" is not a valid'],
+    ['Login,Name\nann,"Ann\nbob,Bob\ncy,"Miller, Cy"\ndee,Dee', 'line 2: a quote is opened'],
+    ['Login,Name\nann,Ann\n\nbob,"Bob\ncy,Cy', 'line 4: a quote is opened'],
     ['Name,Login\nAlpha,sam\nBeta,Sam', 'sam (lines 2 and 3)'],
   ])
     assert.match(await namesIn(text!).then(String, String), cause!);

@@ -16,7 +16,7 @@ import type {
 import { KERNEL_CHANGE_TIMEOUT_MS, sendNotebookRequest } from './notebook-request.ts';
 import { CellReattacher } from './reattachment.ts';
 import { openStatusMenu } from './status-menu.ts';
-import { statusButtonSegments, statusDetailLines, statusDotKind } from './status-text.ts';
+import { CRASHED, statusButtonSegments, statusDetailLines, statusDotKind } from './status-text.ts';
 import { duplicateWithVariables, runUndo } from './variable-commands.ts';
 
 const POLL_MS = 1_000;
@@ -95,14 +95,19 @@ class Indicator {
     this.#kernel = undefined;
     this.#reattachment?.close();
     this.widget.setHidden(true);
-    const info = await kernel?.info.catch(() => undefined);
-    if (kernel !== current() || info?.supported_features?.includes(NBOS_SUPPORTED_FEATURE) !== true)
-      return;
+    if (kernel === undefined || !(await this.#isOurs(kernel)) || kernel !== current()) return;
     this.#kernel = kernel;
-    kernel!.iopubMessage.connect(this.#onMessage);
+    kernel.iopubMessage.connect(this.#onMessage);
     this.#reattachment?.close();
-    this.#reattachment = new CellReattacher(this.#lab, this.#panel, kernel!);
+    this.#reattachment = new CellReattacher(this.#lab, this.#panel, kernel);
     await this.#poll();
+  }
+
+  /** A kernel's own answer waits until its process has started, which may take minutes. */
+  async #isOurs(kernel: Kernel): Promise<boolean> {
+    if (this.#lab.PageConfig.getOption('nbosUser') !== '') return true;
+    const info = await kernel.info.catch(() => undefined);
+    return info?.supported_features?.includes(NBOS_SUPPORTED_FEATURE) === true;
   }
 
   /** A kernel that an administrator shuts down answers no further poll, so its last note counts. */
@@ -130,7 +135,8 @@ class Indicator {
     // reply.
     const reply = await sendNotebookRequest(kernel, {}, ANSWER_MS).catch(() => undefined);
     this.#isAsking = false;
-    if (kernel !== this.#kernel) return;
+    const isConnecting = this.widget.isHidden && kernel.connectionStatus !== 'connected';
+    if (kernel !== this.#kernel || isConnecting) return;
     this.#show(reply?.status === 'ok' ? reply : undefined);
     if (reply?.status === 'ok') await this.#reattachment?.update(reply).catch(console.warn);
   }
@@ -148,8 +154,8 @@ class Indicator {
     button.replaceChildren(
       ...parts.map((text) => Object.assign(document.createElement('span'), { textContent: text })),
     );
-    const pinned = parts.indexOf(SAVING_LABELS.pinned);
-    if (pinned >= 0) button.children[pinned + 1]?.classList.add('nbos-Reason');
+    const explained = parts.indexOf(status?.crash?.lost[0] ? CRASHED : SAVING_LABELS.pinned);
+    if (explained >= 0) button.children[explained + 1]?.classList.add('nbos-Reason');
   }
 
   #open(): void {

@@ -2,12 +2,13 @@ import { gpusText } from '../../core/number-text.ts';
 import { isNotebookStalled } from '../../core/status/notebook-state.ts';
 import { stateLabel } from '../../core/status/state-labels.ts';
 import { INTERVENTION_VERBS } from '../../live/protocol/api/admin-interventions.ts';
-import type { NotebookStatus } from '../../live/protocol/api/notebook-status.ts';
+import type { NotebookStatus, ProcessCrash } from '../../live/protocol/api/notebook-status.ts';
 import { SAVING_LABELS, savingBadge } from '../../live/protocol/api/saving-status.ts';
 
 /** This file builds the texts of the toolbar button, its tooltip and its menu. */
 
 const BRIEF_CHARS = 32;
+export const CRASHED = 'Crashed';
 
 function sizeText(mb: number): string {
   if (mb < 1) return 'under 1 MB';
@@ -69,7 +70,7 @@ function savedText({ state, variables }: NotebookStatus): string {
 /** The text segments of the toolbar button, most important first. */
 export function statusButtonSegments(status: NotebookStatus): string[] {
   const { gpuMemory, hours, intervention } = status;
-  const saved = status.loss ? 'Cell lost' : savedText(status);
+  const saved = status.loss ? 'Cell lost' : status.crash ? CRASHED : savedText(status);
   const max = hours.left === null ? '' : ` of ${hoursText(hours.used + hours.left)}`;
   return [
     buttonText(status),
@@ -80,6 +81,7 @@ export function statusButtonSegments(status: NotebookStatus): string[] {
     saved,
     // A segment of its own, so that a narrow toolbar hides only the reason.
     saved === SAVING_LABELS.pinned ? briefly(status.variables.pin) : '',
+    saved === CRASHED && status.crash!.lost[0] ? `lost ${briefly(status.crash!.lost[0])}` : '',
     hours.left === 0 ? 'No GPU-hours left' : `${hoursText(hours.used)}${max} h`,
     status.memory ? `RAM ${sizeText(status.memory.mb)}` : '',
   ].filter(Boolean);
@@ -97,7 +99,7 @@ export function statusDetailLines(status: NotebookStatus): string[] {
     ...(status.loss ? [status.loss] : []),
     ...(gpuMemory === null ? [] : [`GPU memory: ${memoryText(gpuMemory)}${where}.`]),
     ...(status.memory ? [ramSentence(status.memory)] : []),
-    ...savedSentences(status),
+    ...(status.crash ? crashSentences(status.crash) : savedSentences(status)),
     `Your GPU-hours in 7 days: ${hoursText(hours.used)} used${left}.`,
   ];
 }
@@ -133,6 +135,14 @@ function savedSentences({ state, variables }: NotebookStatus): string[] {
     ...(pin === '' ? [] : pinSentences(pin, state)),
     ...(caveats ? [`A new process may differ: ${caveats.join('; ')}.`] : []),
     ...unsaved.filter((each) => each !== pin).map((each) => `Not saved: ${each}.`),
+  ];
+}
+
+function crashSentences({ exit, lost }: ProcessCrash): string[] {
+  return [
+    `The kernel's process has died (${exit}).`,
+    ...lost.map((each) => `Lost: ${each}.`),
+    'The next cell has your saved variables, and says what is missing.',
   ];
 }
 

@@ -1,4 +1,5 @@
 import { NbosError } from '../../../core/errors.ts';
+import { refuseReservedName } from '../../../live/gateway/index.ts';
 import { InstallActionRunner } from '../../../live/launch/install/install-action-runner.ts';
 import { CHECKSUMS_FILE } from '../../../live/launch/install/installed-paths.ts';
 import {
@@ -35,6 +36,7 @@ export async function addPeople(given: ParsedArguments): Promise<void> {
   const added = await forEach(
     names.filter((name) => !known.includes(name)),
     async (name) => {
+      refuseReservedName(name);
       if (createsAccounts) await createAccount(given, name);
       const record = await client.addToken(
         name,

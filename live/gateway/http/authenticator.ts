@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto';
+import { createHash, randomBytes } from 'node:crypto';
 import type { IncomingMessage } from 'node:http';
 import {
   type AuthResult,
@@ -17,8 +17,6 @@ import { splitSecretPath } from './secret-in-url-path.ts';
 const SCHEME = /^(?:token|bearer)\s+(\S+)\s*$/i;
 /** Begins the secret of a path that is a dashboard's key, and not a token's. */
 const KEY_PREFIX = 'page-';
-/** A browser's other tabs reconnect at once, and may not yet have lost the cookie by then. */
-const SIGNED_OUT_MS = 10_000;
 
 export interface AuthenticatorOptions {
   users: UserTokenStore;
@@ -55,8 +53,6 @@ export interface AuthenticatedRequest extends AuthResult {
 export class RequestAuthenticator {
   readonly #options: AuthenticatorOptions;
   readonly #guesses: LoginThrottle;
-  /** cookies that were just signed out */
-  readonly #signedOut = new Set<string>();
 
   constructor(options: AuthenticatorOptions) {
     this.#options = options;
@@ -178,20 +174,16 @@ export class RequestAuthenticator {
       'encrypted' in request.socket ||
       (behindProxy && publicUrl?.startsWith('https:')) ||
       (behindProxy && request.headers['x-forwarded-proto'] === 'https');
-    const cookie = users.cookieFor(pass, limits.cookieMs);
-    this.#signedOut.delete(cookie);
+    const cookie = users.cookieFor(pass, limits.cookieMs, randomBytes(8).toString('hex'));
     const value = `${loginCookieName(request)}=${cookie}`;
     // Other services below the same host name must not be sent the cookie.
     return `${value}; Path=${basePathOf(publicUrl) || '/'}; HttpOnly; SameSite=Lax${isTls ? '; Secure' : ''}`;
   }
 
-  /** Refuses the request's cookie for a while. Returns the header that makes a browser forget it. */
-  signOut(request: IncomingMessage): string {
-    const cookie = this.#cookieOf(request) ?? '';
-    if (this.#options.users.withCookie(cookie) !== undefined && !this.#signedOut.has(cookie)) {
-      this.#signedOut.add(cookie);
-      setTimeout(() => this.#signedOut.delete(cookie), SIGNED_OUT_MS).unref();
-    }
+  /** Ends the request's cookies for good. Returns the header that makes a browser forget them. */
+  async signOut(request: IncomingMessage): Promise<string> {
+    for (const cookie of cookiesNamed(request, loginCookieName(request)))
+      await this.#options.users.endCookie(cookie);
     const path = basePathOf(this.#options.publicUrl) || '/';
     return `${loginCookieName(request)}=; Path=${path}; HttpOnly; SameSite=Lax; Max-Age=0`;
   }
@@ -213,7 +205,7 @@ export class RequestAuthenticator {
       yield { secret, find: withPath, isInAddress: true };
     const cookie = isOwnPage(request, publicUrl) ? this.#cookieOf(request) : undefined;
     const withCookie = (text: string): AuthResult | undefined => users.withCookie(text);
-    if (cookie !== undefined && !this.#signedOut.has(cookie))
+    if (cookie !== undefined)
       yield { secret: cookie, find: withCookie, isInAddress: false, isCookie: true };
   }
 

@@ -1,4 +1,4 @@
-import { parse } from 'csv-parse/sync';
+import { CsvError, parse } from 'csv-parse/sync';
 import { NbosError } from '../../../core/errors.ts';
 import { candidateHeadersIn, type Separator, splitLine } from '../../../traces/tables/header.ts';
 
@@ -20,8 +20,13 @@ const ONLY_HEADING = /^(name|id)$/;
 const OTHER_HEADING =
   /^((sur|first|last|full|given|family|vor|nach|familien)?name|email(add?resse?)?|(pré)?nom|nombre|apellidos?)$/;
 
+/** Values that begin with # and are no comment: a group such as #1, and a spreadsheet's errors. */
+const VALUE_WITH_HASH = /^#(\d+\w?|N\/[AD]|N[VB]|[\p{Lu}¡¿/0]+[!?])? *([,;\t|]|$)/u;
+
 export interface ClassTableRow {
   line: number;
+  /** differs from `line` if a quoted field has a line break */
+  lastLine: number;
   fields: string[];
 }
 
@@ -30,6 +35,8 @@ export interface ClassTable {
   headings: readonly string[];
   column: number;
   rows: ClassTableRow[];
+  /** the lines that have text and are no row, and what they were taken for */
+  skipped: { line: number; as: 'title' | 'comment' }[];
 }
 
 /** The list does not show which column has the user names. The caller says how to choose one. */
@@ -46,9 +53,17 @@ export async function readClassTable(
 ): Promise<ClassTable> {
   const text = await wholeText(file, chunks);
   const lines = text.split('\n');
-  const starts = candidateHeadersIn(text).filter(
-    ({ line }) => !/^#(?![,;\t])/.test(lines[line - 1]!),
-  );
+  const starts = candidateHeadersIn(text).filter(({ line }) => !isComment(lines[line - 1]!));
+  const tableOf = (table: Omit<ClassTable, 'skipped'>, titles: number): ClassTable => {
+    const inRows = new Set(table.rows.flatMap(linesOf));
+    const isTitle = (line: number): boolean =>
+      starts.slice(0, titles).some((each) => each.line === line);
+    const skipped = lines.flatMap((text, at): ClassTable['skipped'] => {
+      if (isTitle(at + 1) && /[\p{L}\p{N}]/u.test(text)) return [{ line: at + 1, as: 'title' }];
+      return isComment(text) && !inRows.has(at + 1) ? [{ line: at + 1, as: 'comment' }] : [];
+    });
+    return { ...table, skipped };
+  };
   const heads = starts.map(({ line }) => lines[line - 1]!);
   for (const [at, head] of heads.entries())
     for (const separator of separatorsIn([head])) {
@@ -57,21 +72,32 @@ export async function readClassTable(
       const above = heads.slice(0, at).map((each) => splitLine(each, separator));
       if (columns.length === 0 || !above.every((each) => isTitle(each, headings))) continue;
       const rows = rowsOf(file, lines, separator, starts[at]!.line);
-      if (columns.length === 1) return { headings, column: columns[0]!, rows };
+      if (columns.length === 1) return tableOf({ headings, column: columns[0]!, rows }, at);
       throw unclear(file, 'several columns may have the user names', [
         headings,
         rows[0]?.fields ?? [],
       ]);
     }
   const first = (starts[0]?.line ?? 1) - 1;
-  return withoutHeader(file, rowsOf(file, lines, separatorsIn(heads)[0]!, first), wanted);
+  const rows = rowsOf(file, lines, separatorsIn(heads)[0]!, first);
+  return tableOf(withoutHeader(file, rows, wanted), 0);
+}
+
+function isComment(line: string): boolean {
+  return (
+    line.trim() === '#' || (line.trimStart().startsWith('#') && !VALUE_WITH_HASH.test(line.trim()))
+  );
+}
+
+function linesOf({ line, lastLine }: ClassTableRow): number[] {
+  return Array.from({ length: lastLine - line + 1 }, (_, at) => line + at);
 }
 
 function withoutHeader(
   file: string,
   rows: ClassTableRow[],
   wanted: string | undefined,
-): ClassTable {
+): Omit<ClassTable, 'skipped'> {
   const all = rows.map(({ fields }) => fields);
   if (numberIn(wanted) >= 0) return { headings: [], column: numberIn(wanted), rows };
   if (wanted !== undefined) throw unclear(file, `no column has the heading "${wanted}"`, all);
@@ -143,28 +169,39 @@ function rowsOf(
   delimiter: Separator,
   skipped: number,
 ): ClassTableRow[] {
+  const text = lines.map((line, at) => (at < skipped || isComment(line) ? '' : line)).join('\n');
+  const rows: ClassTableRow[] = [];
+  const unclosed = (line: number): NbosError =>
+    new NbosError(
+      'file-corrupt',
+      `${file}, line ${line}: a quote is opened and not closed, so the next lines would give no users`,
+      'Close or remove that quote. Nothing was changed.',
+    );
+  const addRow = (record: string[], { lines: lastLine }: { lines: number }): undefined => {
+    const line = lastLine - record.join().split('\n').length + 1;
+    // The parser keeps the opening quote of a field that does not end with its closing one.
+    if (record.some((each) => each.startsWith('"') && each.includes('\n'))) throw unclosed(line);
+    rows.push({ line, lastLine, fields: record.map((each) => each.trim()) });
+  };
   try {
-    const records = parse('\n'.repeat(skipped) + lines.slice(skipped).join('\n'), {
-      comment: '#',
-      comment_no_infix: true,
+    parse(text, {
       delimiter,
-      info: true,
       ltrim: delimiter !== '\t',
+      on_record: addRow,
       relax_column_count: true,
       relax_quotes: true,
       skip_records_with_empty_values: true,
-    }) as unknown as { record: string[]; info: { lines: number } }[];
-    return records.map(({ record, info }) => ({
-      line: info.lines,
-      fields: record.map((each) => each.trim()),
-    }));
+    });
   } catch (error) {
-    throw new NbosError(
-      'file-corrupt',
-      `${file}: ${(error as Error).message}`,
-      'Correct the quotes.',
-    );
+    if (!(error instanceof CsvError)) throw error;
+    const after = rows.at(-1)?.lastLine ?? skipped;
+    if (error.code === 'CSV_QUOTE_NOT_CLOSED')
+      throw unclosed(
+        text.split('\n').findIndex((line, at) => at >= after && line.includes('"')) + 1,
+      );
+    throw new NbosError('file-corrupt', `${file}: ${error.message}`, 'Correct the quotes.');
   }
+  return rows;
 }
 
 async function wholeText(file: string, source: AsyncIterable<Buffer>): Promise<string> {

@@ -12,15 +12,18 @@ const TOTAL = /^(Total|TOTAL|Summe|Gesamt)$/;
  */
 export function userNamesInClassList(
   file: string,
-  { headings, column, rows }: ClassTable,
+  { headings, column, rows, skipped }: ClassTable,
   note: (text: string) => void,
 ): string[] {
   if (headings.length > 1)
     note(`${file}: the user names are in the column "${headings[column] ?? ''}"`);
+  for (const { line, as } of skipped) note(`${file}, line ${line}: skipped as a ${as}`);
   const people = new Map<string, ClassTableRow>();
   const clashes: string[] = [];
   for (const row of rows) {
     const place = `${file}, line ${row.line}: `;
+    if (row.lastLine > row.line)
+      note(`${place}this row goes on to line ${row.lastLine}, because of a line break in quotes`);
     if (isNoPerson(row, headings)) {
       note(`${place}skipped, because it is no person`);
       continue;

@@ -72,6 +72,7 @@ async function endAll(
   const names = users.twins().find((pair) => pair.includes(name)) ?? [name];
   for (const each of names) {
     await users.close(each, keepsKernels);
+    if (by) admin.recordChange(by, { action: 'remove-user', subject: each });
     dropUser(each);
     await secrets?.remove(each);
   }

@@ -34,7 +34,10 @@ const DAY_MS = 86_400_000;
 export const UNIX_LOGIN_LABEL = 'Unix account';
 /** Labels of logins authenticated by an external service; see `vouched`. */
 const VOUCHERS: readonly string[] = ['jupyterhub', 'openid', UNIX_LOGIN_LABEL];
-const COOKIE = /^([^~]+)~(\d{1,16})~([0-9a-f]{64})$/;
+/** user, expiry, signature, and in a browser's cookie the id of its login */
+const COOKIE = /^([^~]+)~(\d{1,16})~([0-9a-f]{64})(?:~([0-9a-f]{16}))?$/;
+/** When more of a token's cookies than this are signed out and unexpired, all its cookies end. */
+const MAX_SIGNED_OUT = 100;
 
 interface StoredToken {
   user: string;
@@ -50,6 +53,10 @@ interface StoredToken {
   path: string;
   /** for an OpenID login: when the provider last confirmed the account */
   confirmedAt?: string;
+  /** by the salted hash of a cookie that was signed out: when it would expire, in ms since the epoch */
+  signedOut?: Record<string, number>;
+  /** part of the key that signs the token's cookies, so a new one ends them all */
+  cookieSalt?: string;
 }
 
 /** The result of authenticating with a token, a secret path or a cookie. */
@@ -112,22 +119,55 @@ export class UserTokenStore {
 
   /** Authenticates a cookie; see `cookieFor`. */
   withCookie(cookie: string): AuthResult | undefined {
-    const [, user = '', endsAt = '', code = ''] = COOKIE.exec(cookie) ?? [];
+    const [, user = '', endsAt = '', code = '', login = ''] = COOKIE.exec(cookie) ?? [];
     if (code === '') return undefined;
     const shown = Buffer.from(code, 'hex');
     const isRight = (each: StoredToken): boolean =>
-      inCookie(each.user) === user && timingSafeEqual(cookieCode(each, Number(endsAt)), shown);
+      inCookie(each.user) === user &&
+      timingSafeEqual(cookieCode(each, Number(endsAt), login), shown);
     const stored = this.#tokens.find(isRight);
-    if (stored === undefined) return undefined;
+    if (stored === undefined || stored.signedOut?.[this.#cookieKey(code)]) return undefined;
     const pass = this.#passOf(stored);
     return { ...pass, endsAt: Math.min(pass.endsAt, Number(endsAt)), isGuessable: false };
   }
 
-  /** A signed cookie that stands in for a token. It expires with the token, or after `cookieMs`. */
-  cookieFor({ user, label, endsAt }: AuthResult, cookieMs = TOKEN_LIMITS.cookieMs): string {
+  /**
+   * A signed cookie that stands in for a token. It expires with the token, or after `cookieMs`.
+   * `login` is 16 hex digits that set one browser's cookie apart from all others.
+   */
+  cookieFor(
+    { user, label, endsAt }: AuthResult,
+    cookieMs = TOKEN_LIMITS.cookieMs,
+    login = '',
+  ): string {
     const stored = this.#tokens.find((each) => isToken(each, user.id, label))!;
     const until = Math.min(endsAt, Date.now() + cookieMs);
-    return `${inCookie(user.id)}~${until}~${cookieCode(stored, until).toString('hex')}`;
+    const code = cookieCode(stored, until, login).toString('hex');
+    return `${inCookie(user.id)}~${until}~${code}${login && `~${login}`}`;
+  }
+
+  /** Refuses a cookie from now on, also after a restart. The token's other cookies stay valid. */
+  async endCookie(cookie: string): Promise<void> {
+    const pass = this.withCookie(cookie);
+    if (pass === undefined) return;
+    const [, , endsAt, code] = COOKIE.exec(cookie)!;
+    const without = (token: StoredToken): StoredToken => {
+      const earlier = Object.entries(token.signedOut ?? {}).filter(([, end]) => end > Date.now());
+      if (earlier.length >= MAX_SIGNED_OUT)
+        return { ...token, signedOut: {}, cookieSalt: newToken() };
+      const signedOut = Object.fromEntries([...earlier, [this.#cookieKey(code!), Number(endsAt)]]);
+      return { ...token, signedOut };
+    };
+    await this.#change(({ tokens, people }) => ({
+      tokens: tokens.map((each) =>
+        isToken(each, pass.user.id, pass.label) ? without(each) : each,
+      ),
+      people,
+    }));
+  }
+
+  #cookieKey(code: string): string {
+    return hashed(this.#salt, code).toString('hex', 0, 16);
   }
 
   #find(field: 'hash' | 'path', presented: string): AuthResult | undefined {
@@ -207,6 +247,7 @@ export class UserTokenStore {
     let stored!: StoredToken;
     await this.#change(({ tokens, people }) => {
       const name = this.nameFor(asked);
+      refuseReservedName(name, admin);
       if (isOwn && !this.has(name)) throw new NbosError('user-unknown', `${name} was removed`);
       const known = tokens.find((each) => isToken(each, name, label));
       if (known !== undefined && this.#passOf(known).endsAt > Date.now())
@@ -448,6 +489,19 @@ export function noSuchTokenError(name: string, label?: string): NbosError {
   return new NbosError('user-unknown', `${name} has no token${which}`, list);
 }
 
+/**
+ * A person named like the first administrator would get that account's notebooks.
+ * @throws NbosError request-invalid
+ */
+export function refuseReservedName(name: string, isAdmin = false): void {
+  if (name !== FIRST_ADMIN_NAME || isAdmin) return;
+  throw new NbosError(
+    'request-invalid',
+    `the name ${name} is reserved for the owner of this system`,
+    `Choose another name. For a further token of the owner, run nbos token add ${name} --admin --label LABEL.`,
+  );
+}
+
 function refuseFirstUser(name: string): void {
   if (name !== FIRST_ADMIN_NAME) return;
   throw new NbosError(
@@ -475,8 +529,15 @@ function inCookie(name: string): string {
   return encodeURIComponent(name).replaceAll('%40', '@');
 }
 
-function cookieCode({ user, hash }: StoredToken, endsAt: number): Buffer {
-  return createHmac('sha256', hash).update(`nbos cookie ${user} ${endsAt}`).digest();
+function cookieCode(
+  { user, hash, cookieSalt = '' }: StoredToken,
+  endsAt: number,
+  login: string,
+): Buffer {
+  const text = `nbos cookie ${user} ${endsAt}${login && ` ${login}`}`;
+  return createHmac('sha256', hash + cookieSalt)
+    .update(text)
+    .digest();
 }
 
 /**

@@ -37,7 +37,7 @@ export interface SystemStatus {
   waitingJobs?: number;
   /** those of `waitingJobs` that have no row in `kernels` */
   unlistedJobs?: number;
-  /** changes when GET /nbos/interventions has news */
+  /** changes when GET /nbos/interventions or GET /nbos/site-changes has news */
   intervenedAt?: number;
   /** for administrators: the latest POST /nbos/idle-kernels, until ten minutes after its end */
   idleBatch?: IdleBatchStatus;

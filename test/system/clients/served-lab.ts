@@ -8,7 +8,7 @@ import { missingChromium } from '../../support/chromium.ts';
 import { PROJECT_ROOT, testWithPart } from '../../support/skip.ts';
 import { NotebookClient } from '../e2e/notebook-client.ts';
 import { missingNginx } from '../sites/nginx.ts';
-import { choose, kernelIsIdle, typeInTerminal } from './lab-page.ts';
+import { choose, kernelIsIdle, logIn, typeInTerminal } from './lab-page.ts';
 import { DEBIAN_PYTHON, missingDebianJupyter } from './python.ts';
 import { notebookOf, ServedSite, WAIT_MS } from './served-site.ts';
 
@@ -628,6 +628,12 @@ check('signing out disconnects the terminals and kernels of that browser alone',
   await typeInTerminal(bob, `touch ${site.work}/bob/after`);
   await program.run('pass');
   program.close();
+  await logIn(home, site.url, site.tokens['bob']!);
+  await bob.bringToFront();
+  await site.system.until('the terminal works again', async () => {
+    await typeInTerminal(bob, `touch ${site.work}/bob/again`);
+    return existsSync(join(site.work, 'bob/again'));
+  });
   assert.not.ok(existsSync(join(site.work, 'bob/after')));
   await bob.context().close();
 });

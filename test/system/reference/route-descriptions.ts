@@ -254,6 +254,7 @@ const USERS: Descriptions = {
   'GET /nbos/interventions': {
     summary: "What administrators have done to users' notebooks and jobs",
   },
+  'GET /nbos/site-changes': { summary: 'What administrators have changed about people and hosts' },
   'GET /nbos/closed': { summary: 'Closed notebooks whose variables are retained' },
   'DELETE /nbos/closed/{id}': { summary: "Delete a closed notebook's variables", status: 204 },
   'POST /nbos/tokens/{name}/renew': {

@@ -80,6 +80,10 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
       '`gateway/interventions.json`',
       "the last 1,000 actions of administrators on other users' work",
     ],
+    'live/gateway/site-change-log.ts': [
+      '`gateway/site-changes.json`',
+      "administrators' last 1,000 changes to people, links, quotas and hosts",
+    ],
     'live/gateway/control/quotas.ts': ['`gateway/quotas.json`', 'quotas and GPU-hours used'],
     'live/gateway/control/usage-history.ts': [
       '`gateway/usage/YEAR.json`',

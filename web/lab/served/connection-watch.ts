@@ -1,4 +1,5 @@
 import type { Application, LabModules, LabSocketConnection } from '../jupyterlab-types.ts';
+import { HeldTerminalKeys } from './held-terminal-keys.ts';
 
 const CHECK_MS = 5_000;
 const RETRY_MS = 1_000;
@@ -54,11 +55,13 @@ export function watchGatewayConnection(lab: LabModules, app: Application, base: 
   let broken: LabSocketConnection[] = [];
   const show = (...parts: (string | Node)[]): void =>
     document.body.appendChild(banner).replaceChildren(...parts);
+  const keys = new HeldTerminalKeys(() => (reach === 'signed-out' ? keys.drop() : void check()));
   const check = async (): Promise<void> => {
     const now = await reachOf(base);
     const before = reach;
     [reach, checkedAt] = [now, Date.now()];
     wasSignedOut ||= now === 'signed-out';
+    if (now === 'signed-out') keys.drop();
     if (now === before) return;
     if (now === 'unreachable') show(UNREACHABLE);
     else if (now === 'signed-out') show(SIGNED_OUT, link);
@@ -76,6 +79,8 @@ export function watchGatewayConnection(lab: LabModules, app: Application, base: 
     createNew: ({ sessionContext }) => void sessionContext.statusChanged.connect(dismissFalseAlarm),
   });
   const poll = (): void => {
+    for (const { content } of app.shell.widgets('main'))
+      if (content?.session?.send) keys.guard(content.session);
     const isBroken = connectionsOf(app).some((each) => each.connectionStatus === 'connecting');
     const isDue = !document.hidden && Date.now() - checkedAt >= CHECK_MS;
     const checking = isDue || isBroken || reach === 'unreachable' ? check() : Promise.resolve();

@@ -53,7 +53,7 @@ export function stateLossesAtStart(
   const event = lost.at(-1)?.event ?? processEnding(kernel, isUp);
   if (kernel.isJob || (lost.length === 0 && !accepted && !event)) return undefined;
   const text = kernel.meta.language === 'python' ? PYTHON_TEXT : OTHER_LANGUAGE_TEXT;
-  const exit = event === 'crash' ? kernel.notices.crash : undefined;
+  const exit = event === 'crash' ? kernel.notices.crash?.exit : undefined;
   return { texts: lost.length > 0 ? [text] : [], lost, accepted, acceptedBy, event, exit };
 }
 

@@ -219,6 +219,7 @@ export class NotebookRequestHandler {
     const { used, most } = gpuHours;
     const mb = kernel.servingReplica()?.position?.memoryMb;
     const shutdownState = shutdownStateOf(kernel);
+    const crash = kernel.cells.size === 0 && kernel.notices.crash;
     return {
       notebookState,
       state,
@@ -238,6 +239,7 @@ export class NotebookRequestHandler {
       keepsRunning: kernel.meta.keepsRunning === true,
       ...(shutdownState && { shutdownState: shutdownStateName(shutdownState) }),
       ...(kernel.meta.loss && { loss: kernel.meta.loss }),
+      ...(crash && { crash: { ...crash, lost: firstNamed(crash.lost) } }),
       finished: Math.min(kernel.cellQueue.nextCell, ...kernel.cells.keys()),
       ...pendingInput(kernel),
     };
@@ -319,14 +321,15 @@ function gpuMemoryOf(kernel: LiveKernel): NotebookStatus['gpuMemory'] {
     : { mb: kept.keptMb, ofMb: null, parked: kept.state === 'parked' };
 }
 
+function firstNamed(all: readonly string[], max = UNSAVED_NAMED): string[] {
+  return all.length > max ? [...all.slice(0, max), `and ${all.length - max} more`] : [...all];
+}
+
 function variablesOf(kernel: LiveKernel): NotebookStatus['variables'] {
   const names = withoutCaveats(kernel.report).unreplicated.filter(({ isGone }) => !isGone);
-  const unsaved = names.slice(0, UNSAVED_NAMED).map(({ name, reason }) => `${name}: ${reason}`);
-  if (names.length > UNSAVED_NAMED) unsaved.push(`and ${names.length - UNSAVED_NAMED} more`);
+  const unsaved = firstNamed(names.map(({ name, reason }) => `${name}: ${reason}`));
   const lag = unsavedCellsText(kernel.report);
-  const all = caveatsOf(kernel.currentReport);
-  const caveats = all.slice(0, CAVEATS_NAMED);
-  if (all.length > CAVEATS_NAMED) caveats.push(`and ${all.length - CAVEATS_NAMED} more`);
+  const caveats = firstNamed(caveatsOf(kernel.currentReport), CAVEATS_NAMED);
   return {
     replicated: kernel.meta.language === 'python',
     bytes: kernel.report.stateBytes,

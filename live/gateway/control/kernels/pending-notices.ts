@@ -1,3 +1,4 @@
+import type { ProcessCrash } from '../../../protocol/api/notebook-status.ts';
 import { LAST_OUTPUT_SEPARATOR } from '../../../protocol/exit-diagnosis.ts';
 import type { NoteKind, UserNote } from '../../../protocol/jupyter/user-notes.ts';
 import {
@@ -33,15 +34,15 @@ export class PendingNotices {
   #isEmptied = false;
   /** The last notice about a pin that kept the kernel awake. */
   #toldAwake = '';
-  #crash: string | undefined;
+  #crash: ProcessCrash | undefined;
 
   /** How the process of the last cell has died, if it has. */
-  get crash(): string | undefined {
+  get crash(): ProcessCrash | undefined {
     return this.#crash;
   }
 
-  crashed(exit: string): void {
-    this.#crash ??= exit.split(LAST_OUTPUT_SEPARATOR)[0];
+  crashed(exit: string, lost: string[]): void {
+    this.#crash ??= { exit: exit.split(LAST_OUTPUT_SEPARATOR)[0]!, lost };
   }
 
   /** Call when a cell has ended with a reply of the kernel's process. */

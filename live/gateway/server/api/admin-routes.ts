@@ -155,7 +155,10 @@ export function adminRoutes(parts: AdminRoutesDependencies): Route[] {
       method: 'POST',
       path: '/nbos/drain',
       admin: true,
-      handle: async (context) => context.json(await admin.drain()),
+      handle: async (context) => {
+        admin.recordChange(context.get('user'), { action: 'drain-gateway', subject: '' });
+        return context.json(await admin.drain());
+      },
     },
     {
       method: 'GET',
@@ -254,8 +257,9 @@ function hostRoutes({ admin }: AdminRoutesDependencies): Route[] {
     admin: true,
     handle: async (context) => {
       const id = context.req.param('id') ?? '';
-      if (verb !== 'drain') return context.json(await admin[`${verb}Host`](id));
-      return context.json(admin.drainHost(id));
+      const host = await admin[`${verb}Host`](id);
+      admin.recordChange(context.get('user'), { action: `${verb}-host`, subject: id });
+      return context.json(host);
     },
   }));
 }

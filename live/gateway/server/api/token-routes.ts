@@ -1,4 +1,5 @@
 import { z } from 'zod';
+import type { SiteChange } from '../../../protocol/api/site-changes.ts';
 import type { UserFileAccess } from '../../contents/user-files.ts';
 import type { UnixAccounts } from '../../grants/unix-accounts.ts';
 import type { RequestAuthenticator } from '../../http/authenticator.ts';
@@ -11,7 +12,7 @@ import {
   releaseUserName,
   removeUser,
 } from '../../users/remove-user.ts';
-import { isExternallyAuthenticated } from '../../users/user-tokens.ts';
+import { isExternallyAuthenticated, refuseReservedName } from '../../users/user-tokens.ts';
 import { classListRoute } from './class-list-route.ts';
 
 const TOKEN = z.strictObject({
@@ -59,6 +60,8 @@ export function tokenRoutes(given: TokenParts): Route[] {
   const { users, limits, files, accounts, admission, dropUser } = parts;
   const schema = newTokenBodySchema(limits);
   const userIn = (context: ApiContext): string => users.nameFor(context.req.param('name') ?? '');
+  const recordChange = (context: ApiContext, change: Omit<SiteChange, 'at' | 'by'>): void =>
+    parts.admin.recordChange(context.get('user'), change);
   return [
     classListRoute(limits),
     {
@@ -73,9 +76,12 @@ export function tokenRoutes(given: TokenParts): Route[] {
       admin: true,
       handle: async (context) => {
         const { name, admin, days, label } = await readJsonBody(context, schema, limits.bodyBytes);
+        refuseReservedName(users.nameFor(name), admin);
         await accounts?.of(users.nameFor(name));
         await refuseNameWithLeftoverData(parts, users.nameFor(name));
+        const action = users.has(users.nameFor(name)) ? 'add-token' : 'add-user';
         const record = await users.add(name, admin, days, label);
+        recordChange(context, { action, subject: record.name, label, isAdmin: admin });
         const folders = await files.welcome({ id: record.name, admin });
         return context.json({ ...record, ...folders }, 201);
       },
@@ -90,6 +96,8 @@ export function tokenRoutes(given: TokenParts): Route[] {
         if (label === undefined)
           await removeUser(parts, name, keepKernels !== undefined, context.get('user'));
         else await users.remove(name, label).then(() => dropUser(name));
+        if (label !== undefined)
+          recordChange(context, { action: 'revoke-token', subject: name, label });
         return context.body(null, 204);
       },
     },
@@ -103,7 +111,9 @@ export function tokenRoutes(given: TokenParts): Route[] {
           renewTokenBodySchema(limits),
           limits.bodyBytes,
         );
-        return context.json(await users.renew(userIn(context), label, days));
+        const renewed = await users.renew(userIn(context), label, days);
+        recordChange(context, { action: 'renew-token', subject: renewed.name, label });
+        return context.json(renewed);
       },
     },
     {
@@ -112,7 +122,9 @@ export function tokenRoutes(given: TokenParts): Route[] {
       admin: true,
       handle: async (context) => {
         const { keepFiles } = await readJsonBody(context, RELEASE_NAME_BODY, limits.bodyBytes);
-        await releaseUserName(parts, userIn(context), keepFiles);
+        const name = userIn(context);
+        await releaseUserName(parts, name, keepFiles);
+        recordChange(context, { action: 'release-name', subject: name });
         return context.body(null, 204);
       },
     },
@@ -123,7 +135,7 @@ export function tokenRoutes(given: TokenParts): Route[] {
         const [{ id }, label] = [context.get('user'), context.get('label')];
         if (isExternallyAuthenticated({ label }))
           await users.signOut(id, label).then(() => dropUser(id));
-        context.header('set-cookie', admission.signOut(context.env.incoming));
+        context.header('set-cookie', await admission.signOut(context.env.incoming));
         parts.dropBrowsers(id);
         return context.redirect('/', 303);
       },

@@ -51,6 +51,11 @@ export function usageRoutes(parts: {
     },
     {
       method: 'GET',
+      path: '/nbos/site-changes',
+      handle: (context) => context.json(admin.siteChanges(context.get('user'))),
+    },
+    {
+      method: 'GET',
       path: '/nbos/closed',
       handle: (context) => context.json(admin.closedNotebooks(context.get('user'))),
     },
@@ -82,8 +87,20 @@ export function usageRoutes(parts: {
       handle: async (context) => {
         const change = await readJsonBody(context, CHANGE_QUOTA_BODY, limits.bodyBytes);
         const name = users.nameFor(context.req.param('name') ?? '');
-        if (users.has(name)) return context.json(admin.setQuota(name, change));
-        throw new NbosError('user-unknown', `${name} has no token`, 'nbos users lists all users.');
+        if (!users.has(name))
+          throw new NbosError(
+            'user-unknown',
+            `${name} has no token`,
+            'nbos users lists all users.',
+          );
+        const usage = admin.setQuota(name, change);
+        if (Object.keys(change).length > 0)
+          admin.recordChange(context.get('user'), {
+            action: 'set-quota',
+            subject: name,
+            quota: change,
+          });
+        return context.json(usage);
       },
     },
   ];

@@ -156,6 +156,9 @@ const HOST = { pid: 1, up: true, gpus: 2, gpusCommitted: 0, replicas: 1, note: '
 export class FakeAdmin implements AdminService {
   closedNotebooks = () => [];
   interventions = () => [];
+  siteChanges = () => [];
+  readonly changes: unknown[] = [];
+  recordChange = (by: User, change: object) => void this.changes.push({ by: by.id, ...change });
   stopIdle = () => ({ action: 'hibernate' as const, total: 0, done: 0, skipped: [] });
   deleteClosed = () => {};
   state: GatewayHealth = { ready: true, draining: false, reason: '' };

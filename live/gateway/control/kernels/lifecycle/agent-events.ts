@@ -1,4 +1,5 @@
 import { NbosError } from '../../../../../core/errors.ts';
+import { unsavedStateReasons } from '../../../../protocol/log/reasons-to-keep-process.ts';
 import type { KernelReport, ReplicaHeartbeat } from '../../../../protocol/wire/messages.ts';
 import type { ReplicaRecord } from '../lifecycle-state.ts';
 import { type LifecycleContext, notifyScheduler } from './context.ts';
@@ -45,7 +46,7 @@ export function handleReplicaNotice(context: LifecycleContext, notice: ReplicaNo
       break;
     case 'process-died':
       if (replica.member === kernel.executor && kernel.meta.language === 'python')
-        kernel.notices.crashed(notice.exit);
+        kernel.notices.crashed(notice.exit, unsavedStateReasons(kernel.report));
       handleProcessDeath(context, replica);
       if (hasVariablesOnlyInProcess(kernel)) stateDied(context, notice.exit);
       break;
