@@ -1,5 +1,10 @@
-"""Matplotlib: callbacks, animations, settings and colormaps."""
+"""Matplotlib: callbacks, animations, settings, figure formats, fonts and colormaps."""
 
+from __future__ import annotations
+
+import dataclasses
+import functools
+import importlib
 import inspect
 import itertools
 import pickle
@@ -9,6 +14,7 @@ from typing import Any
 
 from ..buffers.memory import PICKLE_PROTOCOL
 from ..kernel import HELPER
+from ..library_tables import LIBRARIES
 from ..naming import is_of_library, is_plain, loaded
 from ..pickling.calls import with_attributes
 from ..problems import losing
@@ -18,6 +24,7 @@ from ..support import ABSENT, SERVICE_THREADS, TRANSIENT, adapter, reduces
 SERVICE_THREADS.add('matplotlib')
 ANIMATION = 'matplotlib.animation.FuncAnimation'
 TRANSIENT[ANIMATION] = ('frame_seq',)
+PRINTERS = 'IPython.core.pylabtools'
 TEE = type(itertools.tee(())[0])
 
 
@@ -124,4 +131,76 @@ class MatplotlibSettings:
             matplotlib.use(backend)
 
 
+@adapter('figure-formats', is_setting=True)
+class FigureFormats:
+    """Type of content → (IPython's function that draws a figure in it, its options)."""
+
+    @staticmethod
+    def printers() -> dict[str, functools.partial]:
+        figure = getattr(loaded('matplotlib.figure'), 'Figure', None)
+        found = {mime: formatter._trait_values.get('type_printers', {}).get(figure)
+                 for mime, formatter in HELPER.shell.display_formatter.formatters.items()}
+        return {mime: each for mime, each in found.items() if type(each) is functools.partial
+                and getattr(each.func, '__module__', None) == PRINTERS}
+
+    @staticmethod
+    def take() -> dict | None:
+        return {mime: (each.func.__name__, each.keywords)
+                for mime, each in FigureFormats.printers().items()} or ABSENT
+
+    @staticmethod
+    def give(value: dict) -> None:
+        if not value:
+            return
+        from matplotlib.figure import Figure
+
+        formatters = HELPER.shell.display_formatter.formatters
+        for mime in FigureFormats.printers():
+            formatters[mime].pop(Figure)
+        for mime, (name, options) in value.items():
+            draw = functools.partial(getattr(importlib.import_module(PRINTERS), name), **options)
+            formatters[mime].type_printers.setdefault(Figure, draw)
+
+
+@adapter('fonts')
+class Fonts:
+    """The fonts that were added since the import, each as (list, position, fields)."""
+
+    # name of a list → its fonts at the import
+    at_import: dict[str, list] = {}
+
+    @staticmethod
+    def lists() -> dict[str, list]:
+        manager = getattr(loaded('matplotlib.font_manager'), 'fontManager', None)
+        return {name: getattr(manager, name) for name in ('ttflist', 'afmlist') if manager}
+
+    @staticmethod
+    def learn() -> None:
+        if not Fonts.at_import:
+            Fonts.at_import = {name: list(fonts) for name, fonts in Fonts.lists().items()}
+
+    @staticmethod
+    def take() -> list | None:
+        Fonts.learn()
+        added = []
+        for name, fonts in Fonts.lists().items():
+            if fonts != Fonts.at_import[name]:
+                known = set(map(id, Fonts.at_import[name]))
+                added += [(name, at, dataclasses.asdict(font)) for at, font in enumerate(fonts)
+                          if id(font) not in known]
+        return added or ABSENT
+
+    @staticmethod
+    def give(value: list) -> None:
+        from matplotlib.font_manager import FontEntry, fontManager
+
+        Fonts.learn()
+        for name, fonts in Fonts.lists().items():
+            fonts[:] = Fonts.at_import[name]
+        for name, at, fields in value:
+            getattr(fontManager, name).insert(at, FontEntry(**fields))
+        fontManager._findfont_cached.cache_clear()
+
+
+LIBRARIES.after_import.append(Fonts.learn)
 carry_entries('colormaps of matplotlib', 'matplotlib.cm', '_colormaps', '_cmaps')

@@ -54,7 +54,9 @@ READ_BACK = {
     '(tensorflow|keras)': 'set_(global|dtype)_policy register_keras_serializable',
     'logging': r'disable handlers\.\w+',
     'loguru': 'add remove configure patch (en|dis)able',
-    'matplotlib': r'use switch_backend ion ioff xkcd set\w* rcParams\.update register(_cmap)?',
+    'matplotlib': r'use switch_backend ion ioff xkcd set\w* rcParams\.update register(_cmap)?'
+                  r' addfont (ttf|afm)list\.(append|extend|insert)',
+    'matplotlib_inline': REPEATED['matplotlib_inline'],
     'numpy': 'set_printoptions seterr',
     'omegaconf': r'register_\w*resolver',
     'pandas': r'(re)?set_option set_eng_float_format register_\w+_accessor',

@@ -21,7 +21,7 @@ from .ambient import START
 from .libraries import Changes
 from .library_snapshot import Snapshot, Watched, is_same
 from .own_modules import OwnValues, variable_name
-from .untested import Untested, packages_of, untested_packages
+from .untested import Untested, packages_of, untested_packages, used_or_expected
 
 # Of one variable of the user's modules.
 MAX_PARTS = 100
@@ -143,13 +143,13 @@ def follow_import() -> None:
 
 def watch_preloaded() -> None:
     """Call before a cell, and after a load."""
-    wanted = Untested.used | Untested.expected
+    wanted = used_or_expected()
     if wanted - LibraryState.snapshots.keys() - LibraryState.changed.keys():
         add_modules({name for name in START['modules'] - LibraryState.modules
                      if str(name).partition('.')[0].lstrip('_') in wanted})
 
 
-LIBRARIES.before_import.append(lambda: compare_before_import(Untested.used | Untested.expected))
+LIBRARIES.before_import.append(lambda: compare_before_import(used_or_expected()))
 LIBRARIES.before_module.append(lambda name: compare_before_import({name.partition('.')[0]}))
 LIBRARIES.after_import_or_reload.append(follow_import)
 

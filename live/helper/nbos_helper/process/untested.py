@@ -43,12 +43,13 @@ MOST_DEPTH = 2
 
 @adapter('untested')
 class Untested:
-    """Each set holds top-level import names."""
+    """A package is given by its top-level import name."""
 
     used: set[str] = set()
     # The used ones that a cell can have called, and has not only imported.
     called: set[str] = set()
-    # Named by an import statement that has not run yet, such as one inside a function.
+    # The modules of import statements that have not succeeded yet, such as one inside a function.
+    # The package does not tell: a failed `import google.colab` leaves `google`, which protobuf has.
     expected: set[str] = set()
     # The user's modules whose globals this process has searched.
     searched: set[str] = set()
@@ -67,6 +68,10 @@ class Untested:
         Untested.used, idle, Untested.expected = (set(each) - TESTED for each in value)
         # Up to release 0.9.0 the middle element is a list with another meaning.
         Untested.called = Untested.used - (idle if type(value[1]) is dict else set())
+
+
+def used_or_expected() -> set[str]:
+    return Untested.used | untested_packages(Untested.expected)
 
 
 @adapter('caveats')
@@ -128,16 +133,16 @@ def expect_imports(code: str) -> None:
     for node in ast.walk(tree) if tree else ():
         is_absolute = isinstance(node, ast.ImportFrom) and node.level == 0
         for each in node.names if is_absolute or isinstance(node, ast.Import) else ():
-            packages = untested_packages([node.module if is_absolute else each.name])
-            Untested.expected |= packages
-            if packages:
+            module = node.module if is_absolute else each.name
+            if packages := untested_packages([module]):
+                Untested.expected.add(module)
                 name = each.asname or each.name.partition('.')[0]
                 Untested.aliases.setdefault(name, set()).update(packages)
 
 
 def note_calls(code: str, names: frozenset[str] | None) -> None:
     """Finds the packages that a cell which has run can have called. `names`: those it has used."""
-    if not (Untested.used | Untested.expected) - Untested.called:
+    if not used_or_expected() - Untested.called:
         return
     tree = parsed(code) if 'import' in code else None
     if tree is not None and names is not None:
@@ -145,7 +150,7 @@ def note_calls(code: str, names: frozenset[str] | None) -> None:
         words = set(re.findall(r'\w+', ast.unparse(ast.Module(others, []))))
         names -= set(re.findall(r'\w+', code)) - words
     if names is None:
-        Untested.called |= Untested.used | Untested.expected
+        Untested.called |= used_or_expected()
         return
     user_ns = HELPER.shell.user_ns
     Untested.called |= untested_packages(
@@ -169,7 +174,7 @@ def find_untested(units: list[dict]) -> None:
     Untested.expected -= imported
     # The user's modules and IPython's extensions call libraries without a cell's naming them.
     called = packages_of(in_modules) | untested_packages(HELPER.shell.extension_manager.loaded)
-    found = packages_of(values) | imported | called
+    found = packages_of(values) | untested_packages(imported) | called
     # So does a tested library that returns an object of another one.
     called |= packages_of(each for each in values
                           if packages_of([each]) - Untested.called and not is_as_imported(each))

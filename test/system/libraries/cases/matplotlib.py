@@ -47,3 +47,25 @@ animation.save('a.gif', writer='pillow')
 # %%
 animation.save('a.gif', writer='pillow')
 print(drawn)
+
+# case: a function adds a font, and chooses the formats of figures
+# libraries: matplotlib
+import pathlib, shutil
+from matplotlib import font_manager
+from matplotlib_inline.backend_inline import set_matplotlib_formats
+def set_style(*formats):
+    shutil.copy(pathlib.Path(mpl.get_data_path(), 'fonts/ttf/cmtt10.ttf'), 'course.ttf')
+    font_manager.fontManager.addfont('course.ttf')
+    entry = font_manager.FontEntry(fname='course.ttf', name='Course')
+    font_manager.fontManager.ttflist.insert(0, entry)
+    set_matplotlib_formats(*formats)
+def formats():
+    return sorted(get_ipython().display_formatter.format(plt.figure().add_subplot().figure)[0])
+set_style('pdf', 'svg')
+# %%
+print(formats(), pathlib.Path(font_manager.findfont('Course', fallback_to_default=False)).name)
+plt.close('all')
+set_style('jpeg')
+# %%
+print(formats(), [font.name for font in font_manager.fontManager.ttflist if 'course' in font.fname])
+plt.close('all')

@@ -80,3 +80,13 @@ iris.data[0] = 0
 iris.note = 'changed'
 # %%
 print(iris['data'].sum(), iris['note'], iris.target_names)
+
+# case: each diagram has its own number
+# libraries: sklearn
+import re
+def number(): return re.search(r'sk-container-id-\d+', svm.SVC()._repr_html_())[0]
+first = number()
+# %%
+print(first, number())
+# %%
+print(number())
