@@ -279,7 +279,6 @@ onPretend(test, 'processes work on while nvidia-smi fails', async () => {
   await bob.printed('tiny.step()');
 });
 
-// A host remembers that its driver hides memory, so that case comes last.
 for (const [setting, why] of [
   ['exclusive', /exclusive compute mode/],
   ['hides_memory', /does not report the memory of each process/],
@@ -295,6 +294,11 @@ for (const [setting, why] of [
     await stop();
     assert.is((await cell.done)['status'], 'ok');
     await lab.untilState(ann, 'parked');
+    setMachine({ [setting]: 0 });
+    await lab.until('it is shared again', async () => (await lab.memory())?.whyWhole === undefined);
+    const stopAgain = await lab.train(ann);
+    await (await lab.notebook()).printed('model = tiny.load(100)');
+    await stopAgain();
   });
 
 test.run();

@@ -87,8 +87,8 @@ export class HostGpuAccess implements GpuAccessControl {
   /** Serializes the changes of each cgroup. */
   readonly #changes = new KeyedQueue<string>();
   #foreignPrograms: readonly NvidiaGpuProcess[] = [];
-  /** Whether the driver has ever listed a process without its memory. */
-  #hidesMemory = false;
+  /** The UUIDs of the GPUs whose memory by process was unknown when they last had a process. */
+  readonly #hidingMemory = new Set<string>();
   #listsOwnPids: Promise<boolean> | undefined;
   #hasSeenEngine = false;
   #reason: string | undefined;
@@ -250,9 +250,7 @@ export class HostGpuAccess implements GpuAccessControl {
       ask('--query-gpu=uuid,memory.free,compute_mode'),
       ask('--query-compute-apps=gpu_uuid,pid,used_gpu_memory,process_name'),
     ]);
-    this.#hidesMemory ||= programs.some(([, , mb]) => mb?.includes('N/A'));
-    const canDetect =
-      !this.#hidesMemory && this.#nodes.length > 0 && !(await this.#hasForeignPids());
+    const canDetect = this.#nodes.length > 0 && !(await this.#hasForeignPids());
     const seesKernels = await this.#seesKernels();
     const trees = canDetect && programs.length > 0 ? await this.#processesOf(containers) : [];
     return this.uuids.map((uuid) => {
@@ -260,16 +258,22 @@ export class HostGpuAccess implements GpuAccessControl {
       const free = this.isUnified ? Math.floor(freemem() / 2 ** 20) : listedFree;
       const heldMb = new Map<string, number>();
       const outsiders: ForeignGpuProcess[] = [];
-      for (const [, pid, text, path = ''] of programs.filter(
-        ([each]) => canDetect && each === uuid,
-      )) {
+      const listed = programs.filter(([each]) => canDetect && each === uuid);
+      for (const [, pid, text, path = ''] of listed) {
         const mb = Number(text) || 0;
         const owner = containers[trees.findIndex((pids) => pids.includes(Number(pid)))];
         if (owner === undefined) outsiders.push(describeExternalProcess(Number(pid), path, mb));
         else heldMb.set(owner.id, (heldMb.get(owner.id) ?? 0) + mb);
       }
+      // A process without a context may have no size. What it holds then counts as outside memory.
+      const unsized = listed.filter(([, , mb]) => mb?.includes('N/A')).length;
+      const hasUnsizedKernel = [...heldMb.values()].includes(0);
+      if (unsized > 0 && (unsized === listed.length || hasUnsizedKernel))
+        this.#hidingMemory.add(uuid);
+      else if (listed.length > 0) this.#hidingMemory.delete(uuid);
+      const isMetered = canDetect && !this.#hidingMemory.has(uuid) && Number(free) >= 0;
       return {
-        heldMb: canDetect && Number(free) >= 0 ? heldMb : undefined,
+        heldMb: isMetered ? heldMb : undefined,
         ...(!seesKernels && { whyUnmetered: UNSEEN }),
         foreignMb: outsiders.reduce((sum, { mb }) => sum + mb, 0),
         outsiders: outsiders.sort((a, b) => b.mb - a.mb),

@@ -178,13 +178,16 @@ export class DeferredSaves {
    */
   async saveInPause(): Promise<boolean> {
     const { process, changes, devices, limits, now } = this.#deps;
-    if (!this.#waitsForPause) return changes.collect({ insistMs: 0 });
+    // Copies in host memory need no GPU, and unsaved cells without copies wait for a flush.
+    const around: CollectChangesOptions['around'] = (request) =>
+      ['nothing', 'copied', 'cells'].includes(process.cuda.unsaved)
+        ? request()
+        : devices.withAccess(process.pid, request);
+    if (!this.#waitsForPause) return changes.collect({ insistMs: 0, around });
     const from = now();
     const ranMs = this.#ranMs;
     const insistMs = this.#insistMs;
     if (insistMs > 0) this.#lagsSince = from;
-    const around: CollectChangesOptions['around'] = (request) =>
-      process.cuda.unsaved === 'copied' ? request() : devices.withAccess(process.pid, request);
     const isSaved = await changes.collect({ insistMs, around });
     if (isSaved && limits.slowSaveMs > 0) {
       this.#saveMs = now() - from;
@@ -214,7 +217,11 @@ export class DeferredSaves {
     const hasCopies = unsaved === 'copied' || (unsaved === 'partly-copied' && this.#lags);
     if (hasCopies && state !== 'broken') this.#write(captureMs);
     // Do not wait for a tick: in a Run All, the next cell would start first.
-    else if (this.#waitsForPause && (isGuest || this.#insistMs > 0))
+    else if (
+      isGuest
+        ? this.#waitsForPause || unsaved === 'unchecked'
+        : this.#waitsForPause && this.#insistMs > 0
+    )
       runInBackground(log, 'cells were not saved', this.saveInPause(), { kernel });
   }
 

@@ -1,10 +1,5 @@
 import type { KernelMeta } from '../../protocol/log/entries.ts';
-import {
-  NO_PINS,
-  pickPinFields,
-  pinsOf,
-  pinsToFields,
-} from '../../protocol/log/reasons-to-keep-process.ts';
+import { NO_PINS, pinsOf, pinsToFields } from '../../protocol/log/reasons-to-keep-process.ts';
 import { isIPythonResultName, unreplicatedVariables } from '../../protocol/log/state-delta.ts';
 import type {
   KernelReport,
@@ -168,7 +163,7 @@ export class ReplicaReporter {
     const { status: verification, problem } = verifier;
     const pins =
       problem === ''
-        ? pickPinFields(table.log)
+        ? pinsToFields(pinsOf(table.log))
         : pinsToFields([
             ...pinsOf(table.log),
             { kind: 'unverified', reason: problem, variable: '' },

@@ -5,6 +5,7 @@ import type { ForkedState, ForkPointOptions } from '../../protocol/wire/messages
 import {
   caveatsToCarryOver,
   describeStateGaps,
+  describeUncheckedChanges,
   findTarget,
   lastIncludedCellCount,
   latestSavedTarget,
@@ -22,7 +23,7 @@ export function forkedState(
 ): ForkedState {
   const target = at === undefined ? latestSavedTarget(log) : findTarget(log, at);
   const units = [...target.units.values()];
-  const gaps = describeStateGaps(target.condition);
+  const gaps = [...describeStateGaps(target.condition), ...describeUncheckedChanges(log, target)];
   const files = writtenFiles(units);
   const problems = [
     gaps.length > 0 && `Not saved, and so not in the fork: ${truncatedListText(gaps, '; ')}.`,

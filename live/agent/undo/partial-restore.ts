@@ -7,8 +7,8 @@ import { NO_PINS, pinsOf, pinsToFields } from '../../protocol/log/reasons-to-kee
 import { isUserVariableName } from '../../protocol/log/state-delta.ts';
 import { MAX_CHANGED_NAMES } from '../../protocol/log/undo-history.ts';
 import type { StateMetadata } from '../../protocol/log/undo-history-format.ts';
-import { isSameUnit } from './plan-variable-undo.ts';
 import {
+  isSameUnit,
   latestSavedTarget,
   type TargetState,
   truncatedListText,
@@ -149,7 +149,8 @@ function mixedCondition(
     ...now.unreplicated.filter(({ name }) => !arrivals.has(name)),
     ...source.unreplicated.filter(({ name }) => arrivals.has(name)),
   ];
-  return { ...now, ...NO_PINS, ...pinsToFields(pins), unreplicated };
+  const unchecked = source.unchecked?.filter((name) => arrivals.has(name));
+  return { ...now, ...NO_PINS, ...pinsToFields(pins), unchecked, unreplicated };
 }
 
 function bytesOf(units: ReadonlyMap<string, StateUnit>): number {

@@ -15,6 +15,8 @@ import { changedNames } from '../../protocol/log/undo-history.ts';
 import { IMPORTS_UNIT_ID } from '../supervisor/lazy-loading-on-standbys.ts';
 import {
   describeStateGaps,
+  describeUncheckedChanges,
+  isSameUnit,
   stateMetadataAfterLoad,
   type TargetState,
   unsavedValues,
@@ -110,6 +112,7 @@ export function planUndo(
     .map(({ name }) => name)
     .filter((name) => !inTarget.includes(name) && !isSession(name) && !unchanged.has(name));
   const worse = worseCopies(log, target, (name) => !stays(name), replacesProcesses);
+  const unchecked = describeUncheckedChanges(log, target);
   const whole = written.filter((name) => !inTarget.includes(name));
   // No variable names a nested class. List the class, or the undo would report no difference.
   if (whole.length === 0 && changed.some(({ kind }) => kind === 'definition'))
@@ -133,10 +136,10 @@ export function planUndo(
     running: replacesProcesses ? [] : running,
     losses: [...ended, ...describeStateGaps(log, untouched)],
     worse,
-    gaps: describeStateGaps(target.condition, untouched),
+    gaps: [...describeStateGaps(target.condition, untouched), ...unchecked],
     obstacles: {
       losses: [...ended, ...describeStateGaps(log, [...untouched, ...later])],
-      gaps: describeStateGaps(target.condition, inTarget),
+      gaps: [...describeStateGaps(target.condition, inTarget), ...unchecked],
     },
   };
 }
@@ -216,14 +219,6 @@ function settingName({ names }: StateUnit): string {
   return names.includes('values of own modules')
     ? 'variables of your modules'
     : 'seeds or settings';
-}
-
-export function isSameUnit(a: StateUnit, b: StateUnit | undefined): boolean {
-  return (
-    a.skeleton.hash === b?.skeleton.hash &&
-    a.buffers.length === b.buffers.length &&
-    a.buffers.every(({ hash }, at) => hash === b.buffers[at]!.hash)
-  );
 }
 
 function namesOf(units: readonly StateUnit[]): Set<string> {

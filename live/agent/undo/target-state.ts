@@ -8,7 +8,7 @@ import {
   unsavedCellsText,
   variablesWithAutograd,
 } from '../../protocol/log/reasons-to-keep-process.ts';
-import { isIPythonResultName } from '../../protocol/log/state-delta.ts';
+import { isIPythonResultName, isUserVariableName } from '../../protocol/log/state-delta.ts';
 import type { PastState } from '../../protocol/log/undo-history.ts';
 import type { StateMetadata } from '../../protocol/log/undo-history-format.ts';
 
@@ -141,6 +141,29 @@ export function describeStateGaps(
       .filter(({ name }) => !spared.includes(name))
       .map(({ name, reason }) => `${name}: ${reason}`),
   ];
+}
+
+/**
+ * Describes the GPU variables that a past state may have in an older version: they were not
+ * compared then, and have changed since. The present state must have been saved whole.
+ */
+export function describeUncheckedChanges(
+  { units }: KernelLogStateMachine,
+  target: TargetState,
+): string[] {
+  const unchecked = new Set(target.condition.unchecked);
+  return [...target.units.values()]
+    .filter((unit) => !isSameUnit(unit, units.get(unit.id)))
+    .flatMap(({ names }) => names.filter((name) => unchecked.has(name) && isUserVariableName(name)))
+    .map((name) => `${name}: its GPU memory was not compared before the next cell began`);
+}
+
+export function isSameUnit(a: StateUnit, b: StateUnit | undefined): boolean {
+  return (
+    a.skeleton.hash === b?.skeleton.hash &&
+    a.buffers.length === b.buffers.length &&
+    a.buffers.every(({ hash }, at) => hash === b.buffers[at]!.hash)
+  );
 }
 
 /** The caveats of a state that a process cannot find by itself once it has loaded that state. */

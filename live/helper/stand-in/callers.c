@@ -83,3 +83,5 @@ bool is_tensorflow_starting(void *return_address) {
       return true;
   return false;
 }
+
+bool is_profiler(void *return_address) { return strstr(library_at(return_address), "/libcupti"); }

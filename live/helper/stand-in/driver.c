@@ -17,6 +17,12 @@ enum { LOCATION_DEVICE = 1 };
 struct allocation_properties {
   int type, handle_types, location_type;
 };
+struct ipc_handle {
+  char reserved[64];
+};
+
+// No CUDA context takes less memory of its GPU.
+enum { MIN_CONTEXT_BYTES = 256 << 20 };
 
 // An allocation may need several tries, because another kernel may take the freed memory first.
 enum { MAX_TRIES = 20 };
@@ -139,15 +145,38 @@ int cuMemAllocManaged(void *pointer, size_t bytes, unsigned flags) {
   return DRIVER(cuMemAllocManaged, pointer, bytes, flags);
 }
 
+// CUDA's IPC survives a checkpoint only from driver 610 on, and only in a process that NVIDIA's
+// cuda-checkpoint has launched.
+static int with_ipc_mark(int result) {
+  static int is_marked;
+  if (result == SUCCESS) mark(&is_marked, "nbos-ipc-memory");
+  return result;
+}
+
+int cuIpcGetMemHandle(struct ipc_handle *handle, unsigned long long pointer) {
+  return with_ipc_mark(DRIVER(cuIpcGetMemHandle, handle, pointer));
+}
+
+int cuIpcOpenMemHandle_v2(void *pointer, struct ipc_handle handle, unsigned flags) {
+  return with_ipc_mark(DRIVER(cuIpcOpenMemHandle_v2, pointer, handle, flags));
+}
+
+// PyTorch always loads NVIDIA's profiler, CUPTI. That asks for the driver's private tables only when
+// a program starts to profile.
+int cuGetExportTable(const void **table, const void *id) {
+  static int is_marked;
+  if (is_profiler(__builtin_return_address(0))) mark(&is_marked, "nbos-profiler");
+  return DRIVER(cuGetExportTable, table, id);
+}
+
 // Reports the real free memory, because cuDNN sizes its benchmark workspaces by it. The exception
-// is the call from which TensorFlow derives its memory limit for the life of the process: that call
-// also counts other kernels' memory as free.
+// is the call from which TensorFlow derives its memory limit for the life of the process. That gets
+// the memory of an empty GPU, whatever neighbours hold or are giving up at this moment.
 int cuMemGetInfo_v2(size_t *free_bytes, size_t *total_bytes) {
   int result = DRIVER(cuMemGetInfo_v2, free_bytes, total_bytes);
   if (result != SUCCESS || !free_bytes || !total_bytes) return result;
-  if (!is_tensorflow_starting(__builtin_return_address(0))) return result;
-  size_t alone_bytes = *free_bytes + ((size_t)nbos_neighbours_mb() << 20);
-  *free_bytes = alone_bytes < *total_bytes ? alone_bytes : *total_bytes;
+  if (*total_bytes > MIN_CONTEXT_BYTES && is_tensorflow_starting(__builtin_return_address(0)))
+    *free_bytes = *total_bytes - MIN_CONTEXT_BYTES;
   return result;
 }
 
@@ -166,6 +195,7 @@ static int replaced(int result, void **function) {
   } FUNCTIONS[] = {
       WRAPPED(cuDevicePrimaryCtxRetain), WRAPPED(cuMemAlloc_v2),    WRAPPED(cuMemCreate),
       WRAPPED(cuMemAllocManaged),        WRAPPED(cuGetProcAddress), WRAPPED(cuGetProcAddress_v2),
+      WRAPPED(cuIpcGetMemHandle),        WRAPPED(cuIpcOpenMemHandle_v2), WRAPPED(cuGetExportTable),
       WITH_TWIN(cuMemAllocAsync),         WITH_TWIN(cuMemAllocFromPoolAsync),
       WITH_TWIN(cuStreamBeginCapture_v2), WITH_TWIN(cuStreamEndCapture),
   };

@@ -40,3 +40,6 @@ enum reaction reaction_of_caller(void);
 
 // Whether the caller is TensorFlow setting up its GPUs, which is when it fixes its memory limit.
 bool is_tensorflow_starting(void *return_address);
+
+// Whether the caller is NVIDIA's profiler.
+bool is_profiler(void *return_address);

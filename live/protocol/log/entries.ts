@@ -564,6 +564,8 @@ export interface Delta {
   pinKinds?: readonly string[] | undefined;
   /** The variable that each reason is about, or ''. Releases up to 0.4 omit this field. */
   pinVariables?: readonly string[] | undefined;
+  /** see `PinFields` */
+  unchecked?: readonly string[] | undefined;
   /** total size of the kernel's variables after this change, as measured in the Python process */
   stateBytes: number;
 }

@@ -59,6 +59,7 @@ const DELTA: Shape = {
   pinned: (pinned) => isArrayOf(pinned, isText),
   pinKinds: optional((kinds) => isArrayOf(kinds, isText)),
   pinVariables: optional((names) => isArrayOf(names, isText)),
+  unchecked: optional((names) => isArrayOf(names, isText)),
   stateBytes: isCount,
 };
 

@@ -94,6 +94,7 @@ export class KernelLogStateMachine {
   pinned: readonly string[] = [];
   pinKinds: readonly string[] | undefined;
   pinVariables: readonly string[] | undefined;
+  unchecked: readonly string[] | undefined;
   stateBytes = 0;
   /**
    * Counter that grows whenever the kernel's saved variables change. It is not replicated, so its
@@ -357,7 +358,8 @@ export class KernelLogStateMachine {
     return true;
   }
 
-  #take({ units, dropped, unreplicated, pinned, pinKinds, pinVariables, stateBytes }: Delta): void {
+  #take(delta: Delta): void {
+    const { units, dropped, unreplicated, pinned, pinKinds, pinVariables, stateBytes } = delta;
     if (units.length + dropped.length > 0) {
       this.revision++;
       this.changedAt = this.applied;
@@ -367,6 +369,7 @@ export class KernelLogStateMachine {
     this.pinned = pinned;
     this.pinKinds = pinKinds;
     this.pinVariables = pinVariables;
+    this.unchecked = delta.unchecked;
     this.stateBytes = stateBytes;
   }
 
@@ -393,6 +396,7 @@ export class KernelLogStateMachine {
     this.pinned = [];
     this.pinKinds = undefined;
     this.pinVariables = undefined;
+    this.unchecked = undefined;
     this.stateBytes = 0;
     this.count = 0;
     this.resets++;

@@ -86,13 +86,15 @@ export function validateSnapshotState(value: unknown): KernelLogState {
     pinned,
     pinKinds,
     pinVariables,
+    unchecked,
     stateBytes,
   } = value;
   if (meta !== null && !isKernelMeta(meta)) throw corrupt('meta is not what describes a kernel');
   if (!isArrayOf(open, isOpen)) throw corrupt('an open cell is damaged');
   if (!isArrayOf(decided, isDecided)) throw corrupt('a decided cell is damaged');
   if (!isArrayOf(requests, isRequest)) throw corrupt('a remembered request is damaged');
-  if (!isDelta({ units, dropped: [], unreplicated, pinned, pinKinds, pinVariables, stateBytes }))
+  const pins = { pinned, pinKinds, pinVariables, unchecked };
+  if (!isDelta({ units, dropped: [], unreplicated, ...pins, stateBytes }))
     throw corrupt('the table of units is damaged');
   if (!optional(isHistory)(value['history'])) throw corrupt('the undo history is damaged');
   return value as unknown as KernelLogState;

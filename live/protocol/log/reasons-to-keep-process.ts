@@ -82,6 +82,11 @@ export interface PinFields {
   readonly pinKinds?: readonly string[] | undefined;
   /** The variable of each reason, or ''. Absent up to release 0.4. */
   readonly pinVariables?: readonly string[] | undefined;
+  /**
+   * The variables on GPUs that a cell may have changed without naming them, and that were not
+   * compared since. They are no pins, because they are compared before any process is ended.
+   */
+  readonly unchecked?: readonly string[] | undefined;
 }
 
 /** Spread this object into a state to clear the state's pins. */
@@ -107,11 +112,13 @@ export function pinsToFields(pins: readonly ProcessPin[]): PinFields {
 }
 
 /** Copies only the pins from a larger object, omitting empty arrays of details. */
-export function pickPinFields({ pinned, pinKinds = [], pinVariables = [] }: PinFields): PinFields {
+export function pickPinFields(fields: PinFields): PinFields {
+  const { pinned, pinKinds = [], pinVariables = [], unchecked = [] } = fields;
   return {
     pinned,
     ...(pinKinds.length > 0 && { pinKinds }),
     ...(pinVariables.length > 0 && { pinVariables }),
+    ...(unchecked.length > 0 && { unchecked }),
   };
 }
 

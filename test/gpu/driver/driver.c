@@ -1,6 +1,8 @@
 // libcuda.so.1 without a card. Memory and copies are real; kernels compute nothing.
 // Each rule names its source, which README.md lists.
 #define _GNU_SOURCE
+#include <dlfcn.h>
+#include <execinfo.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -23,7 +25,7 @@ CUprocessState state = CU_PROCESS_STATE_RUNNING;
 int device_count, card_of[MOST_CARDS], has_context[MOST_CARDS];
 thread_local int *current;
 
-static int workers[MOST_CARDS], has_communicator, is_poisoned, listener = -1;
+static int workers[MOST_CARDS], has_communicator, has_ipc, has_profiler, is_poisoned, listener = -1;
 static struct block blocks[MOST_BLOCKS];
 static int block_count;
 static size_t allocated[MOST_CARDS], bytes_to_host;
@@ -159,6 +161,8 @@ static void start_restore_thread(void);
 CUresult cuInit(unsigned) {
   LOCKED;
   if (started != CUDA_ERROR_NOT_INITIALIZED || is_poisoned) return started;
+  // [costs] Each process pays for this call, also one that only parks another.
+  sleep_ms(setting("init_ms"));
   pthread_atfork(NULL, NULL, poison_fork);
   find_devices();
   if (device_count > 0) start_restore_thread();
@@ -337,6 +341,25 @@ CUresult cuMemFreeHost(void *pointer) {
   return CUDA_SUCCESS;
 }
 
+// Only the exporting side is imitated: no other process can open the handle.
+CUresult cuIpcGetMemHandle(CUipcMemHandle *handle, CUdeviceptr pointer) {
+  ENTER_CONTEXT;
+  if (!block_at(pointer)) return CUDA_ERROR_INVALID_VALUE;
+  memset(handle, 0, sizeof *handle);
+  has_ipc = 1;
+  return CUDA_SUCCESS;
+}
+
+// NVIDIA's profiler asks for private tables when it starts, and crashes without them. They are not
+// imitated, so a test needs a library of its own with that name.
+CUresult cuGetExportTable(const void **, const CUuuid *) {
+  void *frames[4];
+  Dl_info caller;
+  for (int at = backtrace(frames, 4); at-- > 0;)
+    has_profiler |= dladdr(frames[at], &caller) && strstr(caller.dli_fname, "/libcupti");
+  return unsupported_call("cuGetExportTable");
+}
+
 // The device whose memory this is, -1 for the host's.
 int pretend_device_of(CUdeviceptr pointer) {
   LOCKED;
@@ -434,6 +457,8 @@ static CUresult checkpoint(void) {
   for (struct block *block = blocks; block < blocks + block_count; block++)
     if (block->is_managed) return CUDA_ERROR_NOT_SUPPORTED;
   while (has_communicator) pause();
+  // [checkpoint] Nor is IPC memory, [reports] or the profiler. The attempt may damage the process.
+  if (has_ipc || has_profiler) return sticky_error = CUDA_ERROR_UNKNOWN;
   if (fails("park_failures")) return CUDA_ERROR_UNKNOWN;
   copy_all_memory();
   state = CU_PROCESS_STATE_CHECKPOINTED;

@@ -114,7 +114,9 @@ class Cards:
         cuda = torch_cuda()
         if not self.is_metered and (cuda is None or not OTHER_LIBRARIES.isdisjoint(sys.modules)):
             return None
-        return sum(map(cuda.memory_reserved, range(len(cuda.default_generators)))) if cuda else 0
+        if cuda is None or not keeps_statistics(cuda):
+            return 0 if self.is_metered else None
+        return sum(map(cuda.memory_reserved, range(len(cuda.default_generators))))
 
     def take_notes(self) -> list[str]:
         notes, self.notes = dict.fromkeys(self.notes), []
@@ -136,6 +138,11 @@ def torch_cuda() -> Any:
     """`torch.cuda` once it is initialized, else None. A module `torch` may be the user's own."""
     cuda: Any = getattr(loaded('torch'), 'cuda', None)
     return cuda if hasattr(cuda, 'is_initialized') and cuda.is_initialized() else None
+
+
+def keeps_statistics(cuda: Any) -> bool:
+    """False after `change_current_allocator`, as for RAPIDS. Asking for them would then raise."""
+    return getattr(cuda, 'get_allocator_backend', str)() != 'pluggable'
 
 
 class Environment(LeasedEnvironment):

@@ -24,6 +24,12 @@ LEAST_DRIVER, LEAST_CUDA = (595, 13020) if os.uname().machine == 'aarch64' else 
 OLD_DRIVER = f'parking needs driver {LEAST_DRIVER} or later'
 NO_ROOM = 'the host or the container has too little free memory'
 EXPORTABLE = 'it has exportable memory, which this driver has failed to restore in a trial'
+# The marks of the libcuda.so.1 stand-in for what a checkpoint cannot handle.
+UNSUPPORTED = {
+    b'nbos-managed-memory': 'has managed memory',
+    b'nbos-ipc-memory': 'has shared GPU memory with another process',
+    b'nbos-profiler': "has started NVIDIA's profiler",
+}
 INVALID_VALUE = 1
 OUT_OF_MEMORY = 2
 # A program that keeps forking must not keep this one busy.
@@ -84,6 +90,11 @@ def has_exportable_memory(pid: int) -> bool:
         return b'nbos-exportable-memory' in maps
     own = b' '.join(os.environb.values()) if pid == os.getpid() else read(f'/proc/{pid}/environ')
     return b'xla_cuda_plugin' in maps or b'expandable_segments:True' in own
+
+
+def unsupported_use(pid: int) -> str:
+    maps = read(f'/proc/{pid}/maps')
+    return next((text for mark, text in UNSUPPORTED.items() if mark in maps), '')
 
 
 def stat_of(pid: int) -> list[bytes]:
@@ -162,8 +173,8 @@ def why_not_park(pids: Sequence[int], parks_exportable: bool) -> str:
             return f'its process {pid} has an NCCL communicator'
         if is_stopped(pid):
             return f'its process {pid} is stopped'
-        if b'nbos-managed-memory' in read(f'/proc/{pid}/maps'):
-            return f'its process {pid} has managed memory'
+        if unsupported := unsupported_use(pid):
+            return f'its process {pid} {unsupported}'
         if not parks_exportable and has_exportable_memory(pid):
             return EXPORTABLE
     return ''

@@ -23,6 +23,7 @@ from ..kernel import HELPER
 from ..room import Disk
 from ..wire import Placeholder
 from .cards import CARDS, OTHER_LIBRARIES
+from .overlaps import ranges_of_array
 from .saved_storages import SavedStorages
 
 # Device types of DLPack: CUDA, and its managed memory.
@@ -162,6 +163,7 @@ def watching_cards(cls: type, handler: Callable | None) -> Callable | None:
             nbytes = nbytes if type(nbytes) is int else 0
             if not pickler.run.copies.by_library(pickler, card, nbytes):
                 return SKIPPED
+            pickler.findings.gpu_ranges += ranges_of_array(obj)
             if card > 0 and package_of(cls) != 'torch':
                 pickler.findings.remarks.append(
                     f'values on GPU {card}, which a new process would put on its first GPU')

@@ -12,7 +12,8 @@ from . import checkpointer
 from .caches import empty_caches
 from .cards import CARDS
 from .checkpointer import (
-    EXPORTABLE, NO_ROOM, OLD_DRIVER, has_communicator, has_exportable_memory, uses_cuda,
+    EXPORTABLE, NO_ROOM, OLD_DRIVER, has_communicator, has_exportable_memory, unsupported_use,
+    uses_cuda,
 )
 from .torch_settings import TorchCuda
 
@@ -48,6 +49,8 @@ def why_not_park() -> str:
         return 'it has a process group'
     if has_communicator(os.getpid()):
         return 'it has an NCCL communicator'
+    if unsupported := unsupported_use(os.getpid()):
+        return f'it {unsupported}'
     if not Parking.parks_exportable and has_exportable_memory(os.getpid()):
         return EXPORTABLE
     return Parking.refusal

@@ -19,7 +19,7 @@ from typing import Any
 
 from ..kernel import HELPER
 from ..naming import loaded
-from .cards import CARDS, OTHER_LIBRARIES, torch_cuda
+from .cards import CARDS, OTHER_LIBRARIES, keeps_statistics, torch_cuda
 from .frame_tensors import frames_of, free_tensors, other_libraries_bytes, reach
 from .stand_in import neighbours_bytes
 
@@ -41,7 +41,7 @@ def bytes_beside(variables: dict) -> int:
     """
     torch: Any = loaded('torch')
     cuda = torch_cuda()
-    if cuda is None:
+    if cuda is None or not keeps_statistics(cuda):
         return 0
     storages = {}
     with torch._C.DisableTorchFunction():
@@ -111,7 +111,8 @@ class LastTraceback:
         if self.is_in_use or not self.holds_memory or not CARDS.lease or only_looks(code):
             return False
         # Neighbours give way to an allocation at no loss, so their memory counts as free.
-        return CARDS.free_bytes() + neighbours_bytes() < self.held_bytes + self.other_bytes
+        # The agent's answer comes first, because it waits for those that are giving way already.
+        return neighbours_bytes() + CARDS.free_bytes() < self.held_bytes + self.other_bytes
 
     def release(self, why: str) -> None:
         with self.lock:

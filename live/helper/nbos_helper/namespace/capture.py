@@ -173,6 +173,7 @@ def capture(user_ns, reached, registry, tracker, limits):
             del registry.bound[name]
             registry.opaque.pop(name, None)
             registry.causes.pop(name, None)
+            registry.gpu_ranges.pop(name, None)
             registry.remarks.pop(('n', name), None)
         for unit_id in question.patches:
             question.units[unit_id].witness.has_news = False

@@ -165,6 +165,8 @@ class Registry:
         self.causes = {}
         # root -> how its last pickle will differ in a new process (`findings.remarks`), if at all
         self.remarks = {}
+        # name -> the `findings.gpu_ranges` of its last pickle, if there are any
+        self.gpu_ranges = {}
         # units whose pickle the last capture found unchanged, although their objects may differ
         self.rechecks = set()
         # whether the next capture must check all names, because a postponed capture had to

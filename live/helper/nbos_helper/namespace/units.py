@@ -197,6 +197,7 @@ def dump_all(question):
             reasons = reasons_of(run, result)
         note_opaque(run.registry, result)
         note_remarks(run.registry, result)
+        note_gpu_ranges(run.registry, result)
         finish_dump(run, result, reasons)
         dumps.append(result)
         question.add_links(result.findings.classes, result.findings.globals)
@@ -242,6 +243,15 @@ def note_opaque(registry: Any, dump: Any) -> None:
             registry.opaque.pop(name, None)
     elif len(names) == 1 or registry.opaque.keys().isdisjoint(names):
         registry.opaque.update(dict.fromkeys(names, found))
+
+
+def note_gpu_ranges(registry: Any, dump: Any) -> None:
+    """The ranges of several roots are listed under the first variable among them."""
+    names = [key for kind, key in dump.roots if kind == 'n']
+    for name in names if registry.gpu_ranges else ():
+        registry.gpu_ranges.pop(name, None)
+    if names and dump.findings.gpu_ranges:
+        registry.gpu_ranges[min(names, key=is_output)] = dump.findings.gpu_ranges
 
 
 def note_remarks(registry: Any, dump: Any) -> None:

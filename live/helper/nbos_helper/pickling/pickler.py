@@ -94,6 +94,8 @@ class Findings:
         self.storages = set()
         # cards that a process needs to load what was met
         self.cards = 0
+        # the `GpuRange` of each storage and array on a GPU
+        self.gpu_ranges = []
         # met an object that its library can load only onto a GPU
         self.needs_gpu = False
         # met an object whose class replaces or drops attributes when it is pickled

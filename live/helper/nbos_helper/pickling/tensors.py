@@ -10,6 +10,7 @@ from typing import Any
 
 from ..buffers.memory import OUT_OF_BAND_BYTES, PICKLE_PROTOCOL, untyped_storage
 from ..gpu.copies import SKIPPED
+from ..gpu.overlaps import GpuRange
 from ..internals import buffer_at, read_bytes
 from ..origins import cells_of_nodes
 from ..wire import (
@@ -54,6 +55,7 @@ def take_apart(torch, pickler, tensor):
     if is_plain_tensor(torch, tensor):
         if tensor.is_cuda:
             pickler.findings.cards = max(pickler.findings.cards, tensor.device.index + 1)
+            pickler.findings.gpu_ranges.append(range_of(untyped_storage(tensor)))
         make, arguments = make_tensor, (
             memory_of(torch, pickler.run, tensor.detach()), tensor.dtype, tensor.storage_offset(),
             tuple(tensor.size()), tensor.stride(), tensor.requires_grad and node is None,
@@ -81,6 +83,12 @@ def take_apart(torch, pickler, tensor):
     elif tensor.is_inference():
         make, arguments = in_inference_mode, (make, arguments)
     return make, arguments, state_of(tensor) or None, None, None, set_tensor
+
+
+def range_of(storage: Any) -> GpuRange:
+    start = storage.data_ptr()
+    is_own = getattr(storage, 'resizable', bool)()
+    return GpuRange(start, start + storage.nbytes(), 0, not is_own)
 
 
 def is_plain_tensor(torch, tensor):

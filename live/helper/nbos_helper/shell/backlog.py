@@ -28,6 +28,8 @@ LAG = 'the saved state lags: '
 GRACE_SECONDS = 0.05
 # After a slow save, a cell tries to save only this share of the usual amount of GPU state.
 SLOW_SAVE_SHARE = 1 / 8
+# A cell compares the GPU state that it has not named if all fits into this share of its budget.
+UNNAMED_SHARE = 1 / 4
 SCALARS = (int, float, str, bool, bytes, type(None))
 
 
@@ -53,6 +55,11 @@ class Pauses:
 def size_of(registry: Any, unit_ids: set[str]) -> int:
     """The total size in bytes, at their last save, of the GPU units among `unit_ids`."""
     return sum(each.nbytes for each in map(registry.units.get, unit_ids) if each and each.cards)
+
+
+def names_of(registry: Any, unit_ids: set[str]) -> frozenset[str]:
+    records = filter(None, map(registry.units.get, unit_ids))
+    return frozenset(name for each in records for kind, name in each.roots if kind == 'n')
 
 
 def note_failure(copies: Copies) -> None:
@@ -118,6 +125,7 @@ class Backlog:
         budget = cell.get('budget')
         # Otherwise a cell that ends with `nbos.save()` would count as unsaved.
         if budget is None or self.has_failed or cell.get('hasSaved'):
+            self.reach_unchecked(registry, float('inf'))
             return copies, None
         seconds = max(budget['leastMs'] / 1000, budget['share'] * ran_seconds)
         if seconds < 2 * self.failed_seconds:
@@ -127,7 +135,15 @@ class Backlog:
         # Copying has its own cost, so do not begin with GPU state that is known to be too large.
         if self.is_too_large(registry, limit):
             raise PutOff
+        self.reach_unchecked(registry, UNNAMED_SHARE * limit.buffer_bytes)
         return copies, limit
+
+    def reach_unchecked(self, registry: Any, max_bytes: float) -> None:
+        if CARDS.lease and size_of(registry, self.reached | self.unchecked) <= max_bytes:
+            self.reached.update(self.unchecked)
+
+    def unchecked_names(self, registry: Any) -> list[str]:
+        return sorted(names_of(registry, self.unchecked))
 
     def is_too_large(self, registry: Any, limit: Limit) -> bool:
         """Whether saving the GPU state that the cell can have touched would exceed the limit."""
@@ -136,12 +152,17 @@ class Backlog:
         share = SLOW_SAVE_SHARE if was_slow else 1
         return size_of(registry, self.reached) > share * limit.buffer_bytes
 
-    def for_collect(self, is_flush: bool) -> Copies:
+    def can_check(self) -> bool:
+        """Whether a pause should compare unchecked units. The agent then opens the GPUs for it."""
+        return bool(self.unchecked) and not CARDS.is_parked and self.copies is None
+
+    def for_collect(self, is_flush: bool, is_pause: bool = False) -> Copies:
         """Raises PutOff if unsaved large GPU state has no copy in host memory, unless flushing."""
         if self.is_on_cards and self.copies is None and not is_flush:
             raise PutOff
         wanted = self.reached | self.retried()
-        return self.for_units(wanted | self.unchecked if is_flush else wanted)
+        checks = is_flush or is_pause and self.can_check()
+        return self.for_units(wanted | self.unchecked if checks else wanted)
 
     def retried(self) -> set[str]:
         """The held-back units, if they can be read now: from the GPU, or from their copies."""

@@ -17,6 +17,7 @@ from ..gpu.children import number_gpus_in_children
 from ..gpu.commands import Commands, watch_commands
 from ..gpu.guard import GUARD, HAD_NONE, GpuNeeded
 from ..gpu.imports import GPU_IMPORTS
+from ..gpu.kept_workers import follow_lease
 from ..gpu.memory_cap import MEMORY_CAP
 from ..gpu.parking import Parking, measure, prepare, unparked
 from ..gpu.room import load_stand_in
@@ -99,6 +100,7 @@ def prepare_cards(cell: dict) -> None:
     Parking.refusal = ''
     GPU_IMPORTS.is_in_cell = True
     number_gpus_in_children()
+    follow_lease()
     # The agent has asked for no load if no variable needs these modules.
     if GPU_IMPORTS.waiting and CARDS.lease:
         with no_interrupts(), no_output(), HELPER.shell.builtin_trap:
@@ -196,6 +198,7 @@ def handle_restore(content: dict) -> dict:
     lend(content)
     if content.get('isLate'):
         # The running cell gets the lease, and its text does not show what it touches.
+        follow_lease()
         GUARD.remember()
         GUARD.disarm()
         BACKLOG.reached |= set(REGISTRY.units)

@@ -11,6 +11,7 @@ import sys
 from typing import NamedTuple
 
 from .. import sandbox
+from ..gpu.overlaps import overlapping
 from ..kernel import HELPER
 from ..loss import LEFTOVER, Loss, listed
 from ..namespace.units import is_output
@@ -42,6 +43,7 @@ CACHES = f'it has {UNSAVED_RESULTS}'
 # The class after a description such as "lock" tells the user nothing more.
 INNER_CLASS = re.compile(r'(?<!^object) of type [\w.]+')
 UNSAVABLE = ': it cannot be saved'
+SHARES_GPU_MEMORY = 'GPU memory in common with %s, which a new process would copy'
 NOT_REPEATED = 'a new process would not repeat %s'
 # Of each kind.
 MAX_CAVEATS = 20
@@ -143,6 +145,9 @@ def remark_pins() -> list[Pin]:
     found = [(key if kind == 'n' else 'a class', remark)
              for (kind, key), remarks in sorted(REGISTRY.remarks.items())
              if (kind, key) in REGISTRY.unit_of and not is_output(key) for remark in remarks]
+    pairs = overlapping((name, ranges) for name, ranges in REGISTRY.gpu_ranges.items()
+                        if ('n', name) in REGISTRY.unit_of and not is_output(name))
+    found += [(name, SHARES_GPU_MEMORY % other) for name, other in dict.fromkeys(pairs)]
     return [Pin('cache', name, CACHES) if remark == UNSAVED_RESULTS
             else Pin('state', name, f'it has {remark}', loss=Loss('differs', name, remark))
             for name, remark in found]

@@ -38,7 +38,7 @@ from ..process.import_guard import IMPORT_GUARD
 from ..process.module_edits import follow_edits
 from ..process.own_modules import update_modules
 from ..packages import LOADED_PACKAGES
-from .backlog import BACKLOG
+from .backlog import BACKLOG, names_of
 from .leftovers import leftover_fields
 from .losses import Losses, after_loading, keep_untold, unit_if_changed
 from .pins import Pin, caveat_pins, find_pins
@@ -149,7 +149,9 @@ def note_problems() -> None:
 def pin_fields(pins: list[Pin]) -> dict[str, list[str]]:
     """The pins as the `PinFields` of live/protocol/log/reasons-to-keep-process.ts."""
     details = {'pinKinds': [pin.kind for pin in pins], 'pinVariables': [pin.name for pin in pins]}
-    return {'pinned': [pin.line() for pin in pins], **(details if pins else {})}
+    unchecked = BACKLOG.unchecked_names(REGISTRY)
+    return {'pinned': [pin.line() for pin in pins], **(details if pins else {}),
+            **({'unchecked': unchecked} if unchecked else {})}
 
 
 def write_record(name, reached):
@@ -195,8 +197,7 @@ def save_beside_cell() -> None:
     with HELPER.lock:
         if BACKLOG.need() == 'nothing':
             return
-        records = filter(None, map(REGISTRY.units.get, BACKLOG.reached | BACKLOG.unchecked))
-        names = frozenset(name for each in records for kind, name in each.roots if kind == 'n')
+        names = names_of(REGISTRY, BACKLOG.reached | BACKLOG.unchecked)
         try:
             HELPER.unsent = with_unsent(capture_delta(names, BACKLOG.for_collect(True)))
         except PutOff:
@@ -240,6 +241,8 @@ def delta_after_cell(reached):
     if not CARDS.error:
         try:
             copies, limit = BACKLOG.for_cell(REGISTRY, HELPER.cell)
+            if reached is not ALL_NAMES:
+                reached |= names_of(REGISTRY, BACKLOG.reached & BACKLOG.unchecked)
             return with_unsent(capture_delta(reached, copies, limit=limit))
         except PutOff:
             BACKLOG.put_off(HELPER.cell.get('count', 0), copies)
@@ -325,9 +328,10 @@ def forget_captured():
 def collect_record(is_flush: bool = False, limit: Limit | None = None) -> dict | None:
     """The name or the text of a record of what changed while nothing ran, None for nothing.
 
-    Free when the last record looked at everything and nothing has run since. Only with
-    `is_flush` does it look at units on cards that no cell has named, and at large state on cards
-    that lags. If `limit` ends the capture, there is no record.
+    Free when the last record looked at everything and nothing has run since. Only in a pause, which
+    has a `limit`, or with `is_flush` does it look at units on cards that no cell has named. Only
+    with `is_flush` does it look at large state on cards that lags. If `limit` ends the capture,
+    there is no record.
     """
     Background.look(REGISTRY.idle_workers)
     CARDS.look(may_have_tried=HELPER.foreign)
@@ -336,7 +340,8 @@ def collect_record(is_flush: bool = False, limit: Limit | None = None) -> dict |
         has_drifted = Drift.look()
     HELPER.verified &= not (has_drifted or SHORTAGE.has_eased())
     is_known = HELPER.verified and not HELPER.foreign and HELPER.unsent is None
-    is_behind = bool(BACKLOG.cells or (is_flush and BACKLOG.unchecked))
+    is_pause, unchecked = limit is not None, set(BACKLOG.unchecked)
+    is_behind = bool(BACKLOG.cells or is_flush and unchecked or is_pause and BACKLOG.can_check())
     if is_known and not is_behind:
         return None
     if is_behind or HELPER.foreign:
@@ -348,7 +353,7 @@ def collect_record(is_flush: bool = False, limit: Limit | None = None) -> dict |
         started = time.perf_counter()
         copies, has_lagged = None, bool(BACKLOG.cells)
         try:
-            copies = BACKLOG.for_collect(is_flush)
+            copies = BACKLOG.for_collect(is_flush, is_pause)
             delta = with_unsent(capture_delta(ALL_NAMES, copies, limit=limit))
             if has_lagged:
                 BACKLOG.late_seconds = time.perf_counter() - started
@@ -365,7 +370,8 @@ def collect_record(is_flush: bool = False, limit: Limit | None = None) -> dict |
         except Exception:
             forget_captured()
             raise
-        holds_the_same = (HELPER.pins, delta['unreplicated']) == told
+        holds_the_same = (HELPER.pins, delta['unreplicated']) == told and (
+            unchecked == BACKLOG.unchecked)
         request = SHORTAGE.take_request()
         if holds_the_same and not (delta['units'] or delta['dropped'] or request):
             return None

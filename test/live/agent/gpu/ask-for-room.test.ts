@@ -48,7 +48,7 @@ int cuMemAllocFromPoolAsync_ptsz(void *to, size_t bytes) { return cuMemAlloc_v2(
 int cuStreamBeginCapture_v2(void) { return 0; }
 int cuStreamEndCapture(void) { return 0; }
 int cuDevicePrimaryCtxRetain(void *to, int mb) { return cuMemAlloc_v2(to, mb << 20); }
-int cuMemGetInfo_v2(size_t *free, size_t *total) { *free = 1 << 20; *total = 100 << 20; return 0; }
+int cuMemGetInfo_v2(size_t *free, size_t *total) { *free = 1 << 20; *total = 1000 << 20; return 0; }
 int cuGetProcAddress_v2(const char *name, void **function, int version) {
   *function = version < 99000 ? cuMemAlloc_v2 : cuMemAlloc_v3;
   return 0;
@@ -268,7 +268,7 @@ test('a kernel that asks very often is slowed down', () =>
 check("the free memory is true, except for TensorFlow's limit", async () => {
   const { channel, printed } = await open(async () => false);
   const limit = 'BaseGPUDeviceFactory13CreateDevices()';
-  assert.is(await printed(`tensorflow.free_mb(), tensorflow.${limit}, other.${limit}`), '1 51 1');
+  assert.is(await printed(`tensorflow.free_mb(), tensorflow.${limit}, other.${limit}`), '1 744 1');
   await channel.close();
 });
 
