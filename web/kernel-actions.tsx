@@ -168,9 +168,8 @@ function hibernationResult({
     return { state: 'doing', text: `Hibernating for ${time}, as ${by} asked: ${step} …` };
   if (state.is === 'hibernated')
     return refusal ? undefined : { state: 'done', text: `Hibernated by ${by}.` };
-  return (
-    refusal && { state: 'failed', text: `Hibernate failed: ${refusal.message}. ${refusal.hint}` }
-  );
+  const failed = `The last request to hibernate, by ${by}, failed`;
+  return refusal && { state: 'failed', text: `${failed}: ${refusal.message}. ${refusal.hint}` };
 }
 
 /** The result of the user's last action on a notebook, or of anybody's request to hibernate it. */

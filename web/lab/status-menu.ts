@@ -113,10 +113,10 @@ function choices(
 function actions(lab: LabModules, status: NotebookStatus, change: Change): Command[] {
   const { noHibernation, page, variables, keepsRunning } = status;
   const hibernate = async (): Promise<void> => {
-    if (variables.pin === '') return change({ hibernate: true });
+    if (variables.losses === undefined) return change({ hibernate: true });
     const { button } = await lab.showDialog({
       title: 'Hibernate this kernel?',
-      body: `A new process would differ in this: ${variables.pin}`,
+      body: `A new process would differ in this: ${variables.losses.join('; ')}.`,
       buttons: [lab.Dialog.cancelButton(), lab.Dialog.warnButton({ label: 'Hibernate' })],
     });
     if (button.accept) await change({ hibernate: 'force' });

@@ -123,8 +123,10 @@ function stateSentence({ state, reason, host, gpus, slept }: NotebookStatus): st
 }
 
 function savedSentences({ state, variables }: NotebookStatus): string[] {
-  const { replicated, bytes, unsaved, pin, saving, caveats } = variables;
+  const { replicated, bytes, unsaved, saving, caveats, losses, leftovers } = variables;
+  const [pin = ''] = losses ?? [];
   if (!replicated) return ['Only the variables of Python kernels are saved.'];
+  const others = (caveats ?? []).filter((each) => each !== pin);
   const isInCell = state === 'running' || state === 'suspended';
   const when = isInCell && saving?.state !== 'lagging' ? ', as they were before this cell' : '';
   return [
@@ -133,7 +135,8 @@ function savedSentences({ state, variables }: NotebookStatus): string[] {
     ...(saving?.state === 'unverified' ? [`Not verified: ${saving.reason}.`] : []),
     ...(saving?.state === 'incomplete' ? [`Could not be loaded: ${saving.reason}.`] : []),
     ...(pin === '' ? [] : pinSentences(pin, state)),
-    ...(caveats ? [`A new process may differ: ${caveats.join('; ')}.`] : []),
+    ...(others.length > 0 ? [`A new process may differ: ${others.join('; ')}.`] : []),
+    ...(leftovers ? leftoverSentences(leftovers) : []),
     ...unsaved.filter((each) => each !== pin).map((each) => `Not saved: ${each}.`),
   ];
 }
@@ -143,6 +146,13 @@ function crashSentences({ exit, lost }: ProcessCrash): string[] {
     `The kernel's process has died (${exit}).`,
     ...lost.map((each) => `Lost: ${each}.`),
     'The next cell has your saved variables, and says what is missing.',
+  ];
+}
+
+function leftoverSentences(leftovers: readonly string[]): string[] {
+  return [
+    `Left over from a cell: ${leftovers.join('; ')}.`,
+    'A leftover may give way ten minutes after its last use. Running its cell again makes it again.',
   ];
 }
 

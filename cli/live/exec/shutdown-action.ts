@@ -20,6 +20,7 @@ export async function runShutdownCommand(given: ParsedArguments): Promise<void> 
   const client = connectAdminClient();
   const name = requireString(given, 'notebook');
   const wish = { mayCreate: false, onNote: (): void => undefined };
+  const { kernels: before } = await client.status();
   const kernel = await findOrStartKernel(client, name, wish).catch((error: unknown) => {
     if (!(error instanceof NbosError) || error.code !== 'file-not-found') throw error;
     const hint = "Give the notebook's path, server:PATH, or an id that nbos kernels lists.";
@@ -44,6 +45,9 @@ export async function runShutdownCommand(given: ParsedArguments): Promise<void> 
   await client.shutDown(kernel, deletes);
   await writer.giveUp().catch(noteFailure);
   const kept = keptDays ? `are kept for ${pluralize(keptDays, 'day')}, for %undo` : 'are not kept';
-  const text = `${name}: shut down; its variables ${deletes ? 'are deleted' : kept}`;
+  const hadKernel = keptDays !== undefined || before.some(({ id }) => id === kernel);
+  const text = hadKernel
+    ? `${name}: shut down; its variables ${deletes ? 'are deleted' : kept}`
+    : `${name}: you had no kernel for it. An administrator shuts down another user's on the dashboard`;
   printResult(given, text, { kernel });
 }

@@ -562,6 +562,7 @@ export class ProcessRuntime implements KernelRuntime {
         ...(recovered.length > 0 && { recovered }),
         ...(waiting.length > 0 && { waiting }),
         ...(unloadable && { unloadable }),
+        ...(answer['hasEditedModules'] === true && { hasEditedModules: true as const }),
       };
       if (state.isSuccessor) this.loaded = { units: state.units, result };
       return result;

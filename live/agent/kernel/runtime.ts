@@ -292,10 +292,12 @@ export interface ApplyResult {
    */
   waiting?: readonly string[];
   /**
-   * Imported packages that have since been upgraded or removed. If there are any, nothing was
-   * loaded: only a fresh process can match the other replicas.
+   * Imported packages that have since been upgraded or removed, and modules whose code is neither
+   * the state's nor their file's. If there are any, nothing was loaded: it takes a fresh process.
    */
   outdated?: readonly string[];
+  /** A module has newer code than the state was made with. A further edit would outdate it. */
+  hasEditedModules?: true;
   /**
    * Only with `isSuccessor`: the variables in `failed` that would not load for a later cell either.
    */

@@ -38,6 +38,7 @@ export interface SupervisorReplicaView {
 /** The facts about the current process that the supervisor reads; see SupervisedProcess. */
 export interface SupervisorProcessView {
   readonly isLoaded: boolean;
+  readonly hasEditedModules: boolean;
   readonly lacksDisk: boolean;
   readonly hasWaiting: boolean;
   readonly cuda: CudaStatus;

@@ -60,7 +60,7 @@ function runStage(context: SupervisorContext, cell: SupervisedCell, phase: Prepa
   const kept = ledger.kept();
   switch (phase.stage) {
     case 'load':
-      if (!facts.isLoaded) return { to: 'load' };
+      if (!facts.isLoaded || facts.hasEditedModules) return { to: 'load' };
       return state.lease === undefined ? 'count' : 'open';
     case 'count': {
       // In a Python kernel, the helper stops the cell, and adds what it finds itself.

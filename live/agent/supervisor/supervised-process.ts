@@ -76,6 +76,11 @@ interface Life {
   isTold: boolean;
   readonly lane: ProcessWorkQueue;
   isSyncing: boolean;
+  /**
+   * Set while a module has newer code than the state was made with. Before a cell makes that code
+   * the state's, one more load checks that the file has not been edited again.
+   */
+  editedModules?: 'loaded' | 'to-check' | undefined;
   /** The load of saved variables that is in progress in this process, if any. */
   loading: Loading | undefined;
   /** How often in a row the variables' blob files could not be fetched, and the last error. */
@@ -150,6 +155,10 @@ export class SupervisedProcess {
 
   get isLoaded(): boolean {
     return this.state === 'ready';
+  }
+
+  get hasEditedModules(): boolean {
+    return this.#life?.editedModules !== undefined;
   }
 
   /** Whether the process has the latest variables, apart from those that need a GPU lease. */
@@ -244,7 +253,7 @@ export class SupervisedProcess {
 
   get #isBehind(): boolean {
     const { units, revision } = this.#deps.table.log;
-    return this.#units.isBehind(units, revision);
+    return this.#units.isBehind(units, revision) || this.#life?.editedModules === 'to-check';
   }
 
   attach(runtime: KernelRuntime): void {
@@ -343,10 +352,12 @@ export class SupervisedProcess {
   }
 
   /** Loads the log's variables before a cell. With a GPU lease, that includes those on GPUs. */
-  loadForCell(): Promise<void> {
+  async loadForCell(): Promise<void> {
     this.prioritize();
     if (this.#supervised.lease?.allowsLoading) this.#units.retryWaiting();
-    return this.inStep();
+    if (this.#life?.editedModules) this.#life.editedModules = 'to-check';
+    await this.inStep();
+    if (this.#life !== undefined) this.#life.editedModules = undefined;
   }
 
   /**
@@ -423,7 +434,8 @@ export class SupervisedProcess {
     const { table, limits, devices, ensure, now } = this.#deps;
     const { units, dropped, lost } = this.#units.wanted(table.log.units);
     const taken = this.#oneByOne ? units.slice(0, 1) : units;
-    if (taken.length + dropped.length + lost.length === 0) return;
+    if (taken.length + dropped.length + lost.length === 0 && life.editedModules !== 'to-check')
+      return;
     await ensure(taken);
     const { lease } = this.#supervised;
     const gpus = life === this.#life && lease?.allowsLoading ? lease.gpus : undefined;
@@ -442,8 +454,8 @@ export class SupervisedProcess {
     });
     if (life !== this.#life) return;
     life.loading = undefined;
-    // Imported packages were upgraded, and their old modules would mix with the new files.
     if (result.outdated?.length) return this.#report({ kind: 'outdated' });
+    life.editedModules = result.hasEditedModules && 'loaded';
     this.#units.markApplied({ units: taken, dropped });
     this.#units.note(result);
   }

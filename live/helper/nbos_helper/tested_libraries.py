@@ -66,6 +66,7 @@ TESTED: frozenset[str] = frozenset((
     'pydantic',
     'pyro',
     'pytorch_lightning',
+    'regex',
     'requests',
     'rich',
     'safetensors',

@@ -156,6 +156,10 @@ export interface NotebookStatus {
     pin: string;
     /** why a new process might differ although all is saved; omitted if there is no such reason */
     caveats?: string[];
+    /** everything that a forced hibernation would lose, except leftovers; omitted if nothing */
+    losses?: string[];
+    /** what running a cell again makes again, such as an autograd graph; omitted if nothing */
+    leftovers?: string[];
     /** whether the variables are safely saved; omitted by gateways of version 0.2 */
     saving?: SavingStatus;
   };

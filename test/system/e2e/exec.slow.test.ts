@@ -143,7 +143,7 @@ testWithPart(
     await works(['sleep', '--force', 'a.ipynb']);
     const { stdout, stderr } = await nbos(['exec', 'a.ipynb', 'print(x)']);
     assert.is(stdout, '1\n');
-    assert.match(stderr, 'NotebookOS: the import has made `packing.packer` anew');
+    assert.match(stderr, '`packing.packer` could not be saved, so the import has made it anew');
     await works(['exec', 'a.ipynb', 'del packing.packer']);
   },
 );
@@ -269,6 +269,8 @@ testWithPart(test, missingKernel, 'on a laptop, after nbos login, also with a fo
   const logged = await works(['logs', 'server:ann/try.ipynb'], { cwd });
   assert.match(logged, "NameError: name 'model' is not defined", 'a pipe gets no colours');
   assert.ok(existsSync(join(workspace, 'ann/try.ipynb')));
+  const foreign = await works(['shutdown', 'server:ann/far.ipynb']);
+  assert.match(foreign, 'you had no kernel for it');
   const theirs = (await system.status()).kernels.find(({ user }) => user === 'ann')!;
   assert.match((await nbos(['exec', theirs.id, '1'])).stderr, /^kernel-unknown/);
   assert.is((await nbos(['exec', 'server:a.ipynb', 'x'], { cwd })).status, 1);

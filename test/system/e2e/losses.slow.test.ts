@@ -73,6 +73,44 @@ withSystem('a kernel moves until a move would lose something', 3, async (system,
   assert.match((await system.nbos(['sleep', id])).stderr, 'config changed on disk');
 });
 
+withSystem('no process runs code that is neither saved nor on disk', 3, async (system, folder) => {
+  const edit = (rate: number): void =>
+    writeFileSync(join(folder, 'config.py'), `def rate(): return ${rate}\n`);
+  edit(1);
+  const { id, client } = await system.notebook();
+  const untilReady = () =>
+    system.until('all replicas are ready', async () => {
+      const { replicas } = await system.kernel(id);
+      return replicas.filter(({ process }) => process === 'ready').length === 3;
+    });
+  await client.run('import config');
+  await untilReady();
+  edit(22);
+  await system.crashKernel(id);
+  // The new process has imported the second version, and the standbys have the first.
+  edit(333);
+  assert.is((await client.run('config.rate()')).reply['ename'], 'StateChanged');
+  assert.is((await client.run('print(config.rate())')).text, '333\n');
+  await untilReady();
+  await system.fault({ fault: 'move-every-cell', on: true });
+  const pids = new Set<string>();
+  while (pids.size < 2) {
+    const [pid, rate] = (await client.run(`${PID}; print(config.rate())`)).text.split('\n');
+    assert.is(rate, '333');
+    pids.add(pid!);
+  }
+});
+
+withSystem('a restart of the site is no use of a notebook', 1, async (system) => {
+  const { id, client } = await system.notebook();
+  await client.run('x = 1');
+  const ranAt = Date.now();
+  await system.restart();
+  await system.until('it is back', async () => (await system.kernel(id)).state === 'idle');
+  const sinceMs = Date.now() - ranAt;
+  assert.ok((await system.kernel(id)).idleMs! >= sinceMs);
+});
+
 withSystem('a loss stops one cell, and those queued behind it', 1, async (system, workspace) => {
   const edit = (rate: number): void =>
     writeFileSync(join(workspace, 'config.py'), `def rate(): return ${rate}\n`);

@@ -18,7 +18,7 @@ export function sendReply(delivery: MessageDelivery, kernel: LiveKernel, cell: G
     delivery.status(kernel, 'idle', header, cell.cell);
     return;
   }
-  kernel.activity.used(Date.now());
+  if (!cell.hasEndedEarlier) kernel.activity.used(Date.now());
   const showError = (error: object): void =>
     delivery.broadcast(
       kernel,

@@ -222,11 +222,13 @@ export class ProvisioningController {
   }
 
   async #release(number: number, host: LiveHost): Promise<void> {
-    const { loop, hosts, log, waiters, isDiscardingOn } = this.#options;
+    const { loop, hosts, log, waiters, drains, isDiscardingOn } = this.#options;
     const { releaseMs } = this.#options.limits;
     const isEmpty = (): boolean =>
       !isDiscardingOn(host.id) && this.#kernelsOn(host.id).length === 0;
-    await waiters.until(isEmpty, releaseMs, this.#closing.signal);
+    const wasDrained = drains.has(host.id);
+    const isEnabled = (): boolean => wasDrained && !drains.has(host.id);
+    await waiters.until(() => isEmpty() || isEnabled(), releaseMs, this.#closing.signal);
     this.#closing.signal.throwIfAborted();
     // The host was lost meanwhile, and the scheduler has been told.
     if (host.number !== number) return;
@@ -235,7 +237,11 @@ export class ProvisioningController {
     if (kernels.length > 0) {
       // The host may hold the only copies of these kernels, so keep it running. It is offered to
       // the scheduler again at its next report.
-      log.warn({ host: host.id, kernels }, 'a host was not rid of its replicas in time: it stays');
+      if (!isEnabled())
+        log.warn(
+          { host: host.id, kernels },
+          'a host was not rid of its replicas in time: it stays',
+        );
       loop.post({ kind: 'host-released', host: number });
       return;
     }

@@ -15,8 +15,10 @@ import type { JupyterMessage } from '../../../protocol/jupyter/message.ts';
 import { defaultCellResources, shutdownStateName } from '../../../protocol/log/entries.ts';
 import {
   caveatsOf,
+  lossesAndCaveats,
   unsavedCellsText,
   withoutCaveats,
+  withoutLeftovers,
 } from '../../../protocol/log/reasons-to-keep-process.ts';
 import { jupyterMessageToFrames } from '../../../protocol/wire/codec.ts';
 import type { ForkAnswer, ForkRequest } from '../../../protocol/wire/fork.ts';
@@ -73,6 +75,7 @@ type Request = z.infer<typeof REQUEST>;
 /** Least interval between status replies to a kernel, which may call `nbos.status()` in a loop. */
 const ANSWER_MS = 10;
 const UNSAVED_NAMED = 20;
+const LOSSES_NAMED = 50;
 const CAVEATS_NAMED = 3;
 const COARSE_STATES: Readonly<Record<NotebookState['is'], NotebookStatus['state']>> = {
   running: 'running',
@@ -329,13 +332,18 @@ function variablesOf(kernel: LiveKernel): NotebookStatus['variables'] {
   const names = withoutCaveats(kernel.report).unreplicated.filter(({ isGone }) => !isGone);
   const unsaved = firstNamed(names.map(({ name, reason }) => `${name}: ${reason}`));
   const lag = unsavedCellsText(kernel.report);
-  const caveats = firstNamed(caveatsOf(kernel.currentReport), CAVEATS_NAMED);
+  const lasting = withoutLeftovers(kernel.currentReport);
+  const caveats = firstNamed(caveatsOf(lasting), CAVEATS_NAMED);
+  const losses = lossesAndCaveats(lasting);
+  const leftovers = lossesAndCaveats(kernel.currentReport).filter((each) => !losses.includes(each));
   return {
     replicated: kernel.meta.language === 'python',
     bytes: kernel.report.stateBytes,
     unsaved: lag === '' ? unsaved : [`the changes of ${lag}`, ...unsaved],
     pin: kernel.unsavedStateText,
     ...(caveats.length > 0 && { caveats }),
+    ...(losses.length > 0 && { losses: firstNamed(losses, LOSSES_NAMED) }),
+    ...(leftovers.length > 0 && { leftovers: firstNamed(leftovers, CAVEATS_NAMED) }),
     saving: kernel.saving,
   };
 }

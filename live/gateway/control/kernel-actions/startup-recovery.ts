@@ -378,6 +378,7 @@ export class StartupRecovery {
     for (const decided of best.decided) {
       const { session, at = 0, entry } = decided;
       const cell = finishedCellFromReport(kernel, decided, undefined);
+      cell.hasEndedEarlier = true;
       kernel.clients.expect(session);
       // Rebooted hosts do not know which replies were sent, but the reboot has ended this cell.
       const isEndedByReboot =

@@ -107,6 +107,8 @@ export interface GatewayCell {
 
   // The remaining fields are for talking to clients. `stepCell` never reads them.
 
+  /** the cell had ended before this gateway started, so its reply is no use of the kernel */
+  hasEndedEarlier?: true;
   /** why the cell's executor has asked for GPUs, as a clause */
   gpuReason?: string;
   /** the cell's user was told that another GPU is free */

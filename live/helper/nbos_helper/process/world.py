@@ -192,6 +192,13 @@ class Sources:
                 if digest != Sources.here[name].digest and not is_autoreloaded(name)]
 
     @staticmethod
+    def unlike_saved() -> set[str]:
+        """The modules whose code in this process is not that with which the state was made."""
+        Sources.look()
+        return {name for name in Sources.here.keys() & Sources.saved.keys()
+                if Sources.saved[name] != Sources.here[name].digest and not is_autoreloaded(name)}
+
+    @staticmethod
     def edited_on_disk() -> list[str]:
         return [name for name, each in Sources.here.items()
                 if stamp_at(file_of(name)) != each.stamp

@@ -47,7 +47,7 @@ from ..process.set_up import capture_set_up, forget_set_up, repeat_set_up
 from ..process.streams import put_streams
 from ..process.torch_contexts import contexts_aside
 from ..process.untested import find_untested, untested_libraries
-from ..process.world import Drift
+from ..process.world import Drift, Sources
 from ..room import SHORTAGE
 from ..support import PLACES
 from ..gpu.caches import cached_bytes
@@ -414,6 +414,7 @@ def apply_update(update):
             forget_users_names()
         IMPORT_FOLDERS.replaced = []
         known_stale = IMPORT_GUARD.refused.keys() & sys.modules.keys()
+        imported = set(Sources.here)
         failed = apply_ambient(units, early=True)
         # An undo leaves modules as they are, rather than end the process.
         if IMPORT_FOLDERS.replaced and not update.get('keepsExcluded'):
@@ -423,6 +424,9 @@ def apply_update(update):
         update_modules()
         # An imported module whose reload was refused has different code than in the executor.
         stale = sorted(IMPORT_GUARD.refused.keys() & sys.modules.keys() - known_stale)
+        # So has one whose code is neither the state's nor that in its file.
+        unlike = set() if update.get('keepsExcluded') else Sources.unlike_saved()
+        stale += sorted(imported.intersection(unlike, Sources.edited_on_disk() if unlike else ()))
         if stale and not update.get('keepsExcluded'):
             return {'failed': [], 'outdated': stale}
         result = apply_state(HELPER.shell.user_ns, update, REGISTRY, TRACKER.read_blob)
@@ -446,7 +450,7 @@ def apply_update(update):
     put_streams()
     LOADED_PACKAGES.look()
     return {'failed': failed, 'recovered': result['recovered'], 'waiting': result['waiting'],
-            'outdated': sorted(LOADED_PACKAGES.outdated)}
+            'outdated': sorted(LOADED_PACKAGES.outdated), 'hasEditedModules': bool(unlike)}
 
 
 def attach_loaded() -> None:

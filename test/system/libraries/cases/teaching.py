@@ -173,3 +173,14 @@ print(learn.predict(image), learn.recorder.values)
 # %%
 learn.fit_one_cycle(1)
 print(learn.predict(image), diagram.source, torch.rand(1), np.get_printoptions()['linewidth'], plt.rcParams['font.size'])
+
+# case: patterns of regex
+# classes: regex.Pattern
+import regex
+words = regex.compile(r'(?P<word>\p{L}+)(?:\s+(?P<word>\p{L}+))*')
+named = regex.compile(r'(?:\L<kinds>){e<=1}', kinds=['fox', 'hen'])
+# %%
+print(words.match('red fox').captures('word'), regex.findall(r'\d\d', '123', overlapped=True))
+regex.DEFAULT_VERSION = regex.VERSION1
+# %%
+print(named.search('a fix')[0], regex.sub(r'[[a-z]--[aeiou]]', '.', 'hen'), regex.DEFAULT_VERSION)
