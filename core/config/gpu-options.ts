@@ -59,7 +59,7 @@ export const GPU_OPTIONS = defineOptionGroup('cards', {
       'share of the sessions that use a shared GPU only through scripts, unless the trace gives the peak',
   },
   stayingShare: {
-    default: 0.25,
+    default: 0.33,
     fraction: true,
     max: 1,
     source: 'measured',
@@ -132,11 +132,12 @@ export const GPU_OPTIONS = defineOptionGroup('cards', {
     meaning: 'GPU memory that a CUDA context takes on each device',
   },
   parkMs: {
-    default: 1_000,
+    default: 3_000,
     fraction: true,
     unit: 'ms',
     source: 'guess',
-    meaning: 'parking a process without tensors (0.4 s in a public report)',
+    meaning:
+      "parking a process without tensors: the checkpointer's start (2.3 to 2.7 s in NVIDIA's report), and 0.4 s",
   },
   parkGbPerS: {
     default: 3,
@@ -147,11 +148,11 @@ export const GPU_OPTIONS = defineOptionGroup('cards', {
     meaning: 'parking its tensors (2.1 s in all for 2.75 GiB in a public report)',
   },
   unparkMs: {
-    default: 1_000,
+    default: 3_000,
     fraction: true,
     unit: 'ms',
     source: 'guess',
-    meaning: 'restoring a parked process without tensors',
+    meaning: "restoring a parked process without tensors, with another checkpointer's start",
   },
   unparkGbPerS: {
     default: 3,

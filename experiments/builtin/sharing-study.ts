@@ -54,8 +54,8 @@ const VARIATIONS = {
   'peaks up to twice the model': { peakShare: 1 },
   'culling after 10 minutes': { reclaimAfterMs: 600_000 },
   'parking four times as slow': {
-    parkMs: 4_000,
-    unparkMs: 4_000,
+    parkMs: 12_000,
+    unparkMs: 12_000,
     parkGbPerS: 0.75,
     unparkGbPerS: 0.75,
   },

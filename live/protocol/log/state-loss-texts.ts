@@ -45,7 +45,7 @@ export function unsavedLossSentences(held: Held): string[] {
   return [
     lag && `Also lost, since the saved state lagged: ${lag}.`,
     nameListSentence('Lost with the process, in whole or in part', names(false)),
-    others.length > 0 ? `A new process also differs in this: ${firstFew(others, '; ')}.` : '',
+    others.length > 0 ? `The process had also been kept for this: ${firstFew(others, '; ')}.` : '',
     nameListSentence('Still unavailable', names(true)),
   ].filter(Boolean);
 }
