@@ -31,6 +31,7 @@ import { prepareExecuteRequest, replyRequestsExit } from './connection/cell-requ
 import { SubshellTracker, withoutSubshellId } from './connection/subshells.ts';
 import { isWidgetQuery } from './connection/widget-queries.ts';
 import type { KernelChannel } from './connection/zmq-kernel-client.ts';
+import { splitKernelVariables, withExpanded } from './environment/kernelspec-variables.ts';
 import { setVisibleGpusSnippet } from './environment/visible-gpus-code.ts';
 import { readHelperModuleSource } from './helper-injection.ts';
 import {
@@ -325,11 +326,14 @@ export class ProcessRuntime implements KernelRuntime {
 
   async #fresh(rights: KernelRights, secrets: Secrets): Promise<JupyterProcess> {
     const { meta, directory, niced, isAhead = false } = this.#options;
+    const { plain, templates } = splitKernelVariables(meta);
     // Python gets secrets through the helper, since the engine stores a container's env on disk.
-    const env = meta.language === 'python' ? meta.env : { ...meta.env, ...secrets };
+    const env = meta.language === 'python' ? plain : { ...plain, ...secrets };
+    const launch = await this.#host.place.launch({ ...meta, env, rights });
     const options = {
       place: this.#host.place,
-      ...(await this.#host.place.launch({ ...meta, env, rights })),
+      ...launch,
+      env: withExpanded(launch.env, templates),
       directory,
       niced,
       pooled: isAhead,
@@ -364,7 +368,7 @@ export class ProcessRuntime implements KernelRuntime {
       home: kernel.rights.account === undefined ? '' : kernel.home,
       cwd: meta.cwd,
       notebook: this.#notebook,
-      env: meta.env,
+      env: splitKernelVariables(meta).plain,
       secrets,
       hashSeed: meta.hashSeed,
       lifeline: kernel.process!.lifeline,

@@ -10,8 +10,11 @@ export const LAB_PAGE_ROUTE_PATHS = ['/lab', '/doc']
   .flatMap((mode) => [mode, `${mode}/workspaces/:name`])
   .flatMap((page) => [page, `${page}/tree`, `${page}/tree/:path{.+}`]);
 
+/** JupyterHub's links to the visitor's own server begin with this. */
+export const HUB_LINK_PREFIX = '/hub/user-redirect';
+
 /** The paths of nbgitpuller's links. Its generator writes the second. */
-export const NBGITPULLER_PATHS = ['/git-pull', '/hub/user-redirect/git-pull'];
+export const NBGITPULLER_PATHS = ['/git-pull', `${HUB_LINK_PREFIX}/git-pull`];
 
 /**
  * The path and query of `target` if a login may lead there, and otherwise ''. Only some of the
@@ -29,5 +32,6 @@ export function pageAfterLogin(target: string): string {
   const [prefix] = /^\/proxy\/[\w-]+/.exec(app) ?? [];
   if (prefix !== undefined) return `${prefix}/`;
   const kept = [...searchParams].filter(([name]) => name.toLowerCase() !== 'token');
-  return NBGITPULLER_PATHS.includes(path) ? `${path}?${new URLSearchParams(kept)}` : '';
+  if (NBGITPULLER_PATHS.includes(path)) return `${path}?${new URLSearchParams(kept)}`;
+  return `${path}/`.startsWith(`${HUB_LINK_PREFIX}/`) ? path : '';
 }

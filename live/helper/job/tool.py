@@ -15,11 +15,14 @@ sys.path[:] = filter(None, sys.path)
 import contextlib  # noqa: E402
 import gzip  # noqa: E402
 import importlib.util  # noqa: E402
+import io  # noqa: E402
 import json  # noqa: E402
 import os  # noqa: E402
+import re  # noqa: E402
 import shutil  # noqa: E402
 import subprocess  # noqa: E402
 import tempfile  # noqa: E402
+import zipfile  # noqa: E402
 from pathlib import Path  # noqa: E402
 from typing import Any, NoReturn  # noqa: E402
 from urllib.parse import unquote  # noqa: E402
@@ -33,6 +36,10 @@ FAILURES = {
     'nbgitpuller': 'The course could not be copied into your folder. Check that you have '
                    'disk space for it and try again, or send the details below to your instructor.',
 }
+# How nbconvert says that a program is missing.
+LACKING_TOOL = r"(\w+)(?= wasn't found| not found on PATH| is not installed)"
+NO_TOOL = ('This format needs {}, which is not installed where your kernels run. Ask your '
+           'administrator, or export HTML and print it from your browser.')
 
 
 def explain(message: str) -> NoReturn:
@@ -40,14 +47,21 @@ def explain(message: str) -> NoReturn:
     sys.exit(EXPLAINED)
 
 
-def export(nbconvert: Any, format: str, sanitize: bool, path: str) -> str:
+def export(nbconvert: Any, format: str, sanitize: bool, path: str) -> bytes:
     """Returns a line with the file's extension, and then its content."""
-    # A user's environment is layered on the one that has nbconvert's templates.
-    shares = [str(each / 'share/jupyter') for each in Path(nbconvert.__file__).parents[3:5]]
-    os.environ['JUPYTER_PATH'] = os.pathsep.join(shares)
-    options = {'sanitize_html': sanitize} if format == 'html' else {}
-    text, resources = nbconvert.get_exporter(format)(**options).from_filename(path)
-    return f'{resources["output_extension"]}\n{text}'
+    options = {'sanitize_html': sanitize} if format in ('html', 'slides') else {}
+    name = Path(path).stem
+    given = {'output_files_dir': f'{name}_files', 'unique_key': 'output'}
+    document, resources = nbconvert.get_exporter(format)(**options).from_filename(path, given)
+    content = document if isinstance(document, bytes) else document.encode(errors='replace')
+    extension = resources['output_extension']
+    if resources.get('outputs') and extension != '.pdf':
+        archive = io.BytesIO()
+        with zipfile.ZipFile(archive, 'w') as files:
+            for each, data in {name + extension: content, **resources['outputs']}.items():
+                files.writestr(each, data)
+        extension, content = '.zip', archive.getvalue()
+    return f'{extension}\n'.encode() + content
 
 
 def foreign_repository(repo: str) -> Path | None:
@@ -96,7 +110,7 @@ def check_room() -> None:
                 'instructor, and then open the link again.')
 
 
-def pull(nbgitpuller: Any, repo: str, folder: str, branch: str) -> str:
+def pull(nbgitpuller: Any, repo: str, folder: str, branch: str) -> bytes:
     os.environ['GIT_TERMINAL_PROMPT'] = '0'
     check_room()
     origin = repo
@@ -112,7 +126,7 @@ def pull(nbgitpuller: Any, repo: str, folder: str, branch: str) -> str:
         check_reachable(repo, branch)
         for line in nbgitpuller.GitPuller(repo, folder, branch=branch or None).pull():
             print(line.rstrip())
-    return ''
+    return b''
 
 
 def main(source: str, package: str, arguments: str, *others: str) -> None:
@@ -132,8 +146,9 @@ def main(source: str, package: str, arguments: str, *others: str) -> None:
             result = tool(importlib.import_module(package), **json.loads(arguments))
     except Exception as error:
         print(error, file=sys.stderr)
-        explain(FAILURES[package])
-    sys.stdout.buffer.write(gzip.compress(result.encode(errors='replace'), 1))
+        lacks = re.match(LACKING_TOOL, str(error))
+        explain(NO_TOOL.format(lacks[1]) if lacks else FAILURES[package])
+    sys.stdout.buffer.write(gzip.compress(result, 1))
 
 
 main(*sys.argv[1:])

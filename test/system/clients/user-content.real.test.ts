@@ -85,6 +85,12 @@ for kind in "plotly.v1", "unknown": display({f"application/vnd.{kind}+json": {}}
       ann.evaluate<string>(`fetch('${site.url}/nbconvert/html/${path}').then((r) => r.text())`);
     assert.match(await exported('ann/b.ipynb'), '<script>mark()');
     assert.match(await exported('ann/b.ipynb?sanitize_html=true'), '&lt;script&gt;mark()');
+    const as = (format: string) =>
+      ann.evaluate<string>(
+        `fetch('${site.url}/nbconvert/${format}/ann/b.ipynb').then((r) => r.text())`,
+      );
+    assert.is((await as('markdown')).trim(), cell.source);
+    assert.match(await as('slides'), 'Reveal.initialize');
   });
 
   // With a self-signed certificate, the browser itself refuses service workers.

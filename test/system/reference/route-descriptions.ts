@@ -413,6 +413,11 @@ const LAB: Descriptions = {
     query: COURSE_QUERY,
     status: 303,
   },
+  'GET /hub/user-redirect': { summary: 'Redirect to JupyterLab', status: 302 },
+  'GET /hub/user-redirect/{path}': {
+    summary: "Redirect JupyterHub's `lab/tree/PATH` to your own file, or `proxy/PORT/` to your app",
+    status: 302,
+  },
   'GET /nbos/apps': { summary: 'The ports on which your processes listen' },
   'GET /proxy/{path}': {
     summary: "Redirect `/proxy/PORT/…` to your web app, in the apps' origin",

@@ -73,6 +73,7 @@ export async function buildKernelLaunch(
     env['JUPYTER_PATH'] = [env['JUPYTER_PATH'] ?? [], ofOperator].flat().join(delimiter);
     env['JUPYTER_DATA_DIR'] = jupyterDataFolder(user.reached[0]!);
   }
+  if (place?.below !== undefined) addJupyterFolders(env, [place.prefix, place.below]);
   // Makes ipykernel exit when the agent dies, even before the helper is injected.
   if (argv.includes('ipykernel_launcher')) env['JPY_PARENT_PID'] = String(process.pid);
   return {
@@ -85,6 +86,25 @@ export async function buildKernelLaunch(
     hostPython: host.python,
     rights,
   };
+}
+
+/**
+ * Jupyter's tools search only `sys.prefix`, which is the user's layer. Folders named here come before
+ * all others, so the user's own are named too, and first.
+ */
+function addJupyterFolders(env: Record<string, string>, prefixes: readonly string[]): void {
+  const home = env['HOME'] ?? '/';
+  const append = (name: string, own: string, folder: string): void => {
+    const all = [env[name] ?? [], own, prefixes.map((each) => join(each, folder))];
+    env[name] = all.flat().join(delimiter);
+  };
+  const data = env['XDG_DATA_HOME'] ? join(env['XDG_DATA_HOME'], 'jupyter') : undefined;
+  append(
+    'JUPYTER_PATH',
+    env['JUPYTER_DATA_DIR'] ?? data ?? jupyterDataFolder(home),
+    'share/jupyter',
+  );
+  append('JUPYTER_CONFIG_PATH', env['JUPYTER_CONFIG_DIR'] ?? join(home, '.jupyter'), 'etc/jupyter');
 }
 
 /** Replaces `python3` by this host's interpreter, whose path the gateway may not know. */

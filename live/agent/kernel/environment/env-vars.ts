@@ -116,6 +116,8 @@ export interface PackageEnvironment {
   prefix: string;
   /** Directories with the executables of installed packages, to be added to the kernel's PATH. */
   bins: readonly string[];
+  /** Root of the operator's environment on which it is layered, unless that is the system's. */
+  below?: string;
 }
 
 /** The inputs from which `buildKernelEnvVars` builds a kernel's environment variables. */

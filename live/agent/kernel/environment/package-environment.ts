@@ -61,6 +61,22 @@ const PYTHON = /^python(\d+(\.\d+)?)?$/;
 /** A larger program is no script that pip has generated. */
 const SCRIPT_BYTES = 4_096;
 
+/** Jupyter searches these without being told. */
+const SYSTEM_PREFIXES = ['/usr', '/usr/local'];
+/**
+ * What libraries look for below `sys.prefix`. pip installs nothing into these, so links will do.
+ * It does into Jupyter's folders, which are therefore named in the environment.
+ */
+const FOUND_BY_PREFIX = [
+  'pip.conf',
+  'etc/ipython',
+  'etc/dask',
+  'nltk_data',
+  'share/nltk_data',
+  'share/proj',
+  'share/gdal',
+];
+
 const known = new Map<string, Promise<PackageEnvironment | undefined>>();
 
 /**
@@ -110,7 +126,20 @@ async function makePlace(
   // The system's own tools in /usr/bin must not see a user's packages.
   await wrapScripts(base.prefix === '/usr' ? '/usr/local/bin' : own, own, bins);
   if (base.sites.length > 0) bins.push(own);
-  return { python: join(prefix, 'bin', 'python'), prefix, bins };
+  const place = { python: join(prefix, 'bin', 'python'), prefix, bins };
+  if (SYSTEM_PREFIXES.includes(base.prefix)) return place;
+  await linkFoundByPrefix(prefix, base.prefix);
+  return { ...place, below: base.prefix };
+}
+
+/** Leaves alone what the user has put there herself. */
+async function linkFoundByPrefix(prefix: string, base: string): Promise<void> {
+  for (const name of FOUND_BY_PREFIX) {
+    const [own, shared] = [join(prefix, name), join(base, name)];
+    if (!(await existsAny([shared])) || (await existsAny([own]))) continue;
+    await mkdir(dirname(own), { recursive: true });
+    await linkOnce(own, shared);
+  }
 }
 
 /** Users' directories may be on a network file system, so nothing waits for them synchronously. */

@@ -41,6 +41,7 @@ import type { WorkloadControl } from '../../workloads/workloads.ts';
 import type { AppServer } from '../app-proxy/app-server.ts';
 import { appRoutes } from '../app-proxy/routes.ts';
 import { exportRoutes } from '../lab/export.ts';
+import { hubLinkRoutes } from '../lab/hub-links.ts';
 import { nbgitpullerRoutes } from '../lab/nbgitpuller.ts';
 import { PythonToolRunner } from '../lab/python-tool-runner.ts';
 import { labRoutes } from '../lab/routes.ts';
@@ -147,7 +148,9 @@ export function authenticatedRoutes(parts: HttpAppDependencies): Route[] {
     ...(tools
       ? [...exportRoutes(tools, parts.files), ...nbgitpullerRoutes(tools, parts.files)]
       : []),
-    ...(parts.lab ? labRoutes({ ...parts, lab: parts.lab }) : []),
+    ...(parts.lab
+      ? [...labRoutes({ ...parts, lab: parts.lab }), ...hubLinkRoutes(parts.files)]
+      : []),
     ...(parts.jobs ? terminalRoutes(parts.jobs, parts.limits) : []),
     ...(parts.signIn?.routes() ?? []),
     ...serverInfoRoutes(parts.service, parts.registry, parts.version, new Date()),

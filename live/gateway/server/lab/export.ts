@@ -4,15 +4,23 @@ import type { UserFileAccess } from '../../contents/user-files.ts';
 import { type ApiContext, HttpError, type Route } from '../../http/responses.ts';
 import type { PythonToolRunner } from './python-tool-runner.ts';
 
-/** nbconvert's formats that make one file, and need no other program. */
-const FORMATS = { html: { output_mimetype: 'text/html' }, script: { output_mimetype: '' } };
+/** As in Jupyter, a format is offered even if a program that it needs is missing. */
+const FORMATS = {
+  html: { output_mimetype: 'text/html' },
+  slides: { output_mimetype: 'text/html' },
+  markdown: { output_mimetype: 'text/markdown' },
+  latex: { output_mimetype: 'text/latex' },
+  pdf: { output_mimetype: 'application/pdf' },
+  webpdf: { output_mimetype: 'application/pdf' },
+  script: { output_mimetype: '' },
+};
 
 /** The routes behind JupyterLab's "Save and Export Notebook As". */
 export function exportRoutes(tools: PythonToolRunner, files: UserFileAccess): Route[] {
   const convert = async (context: ApiContext): Promise<Response> => {
     const format = context.req.param('format')!;
     if (!Object.hasOwn(FORMATS, format))
-      throw new HttpError(404, 'The formats are html and script');
+      throw new HttpError(404, `The formats are ${Object.keys(FORMATS).join(', ')}`);
     const user = context.get('user');
     const { path, name, directory } = await (await files.of(user)).entry(
       context.req.param('path')!,
@@ -34,7 +42,7 @@ export function exportRoutes(tools: PythonToolRunner, files: UserFileAccess): Ro
       sanitize,
       path: join(folder.cwd, name),
     });
-    const extension = /^\.\w+/.exec(result.toString('latin1', 0, 16))?.[0] ?? '.txt';
+    const extension = /^\.[\w.]+/.exec(result.toString('latin1', 0, 16))?.[0] ?? '.txt';
     const content = new Uint8Array(result.subarray(result.indexOf('\n') + 1));
     return context.body(content, 200, fileHeaders(context, basename(name, '.ipynb') + extension));
   };

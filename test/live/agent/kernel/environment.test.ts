@@ -12,6 +12,10 @@ import {
   findPython,
   probeWorkspaceVenvs,
 } from '../../../../live/agent/kernel/environment/find-python.ts';
+import {
+  splitKernelVariables,
+  withExpanded,
+} from '../../../../live/agent/kernel/environment/kernelspec-variables.ts';
 import { findKernelSpecs } from '../../../../live/agent/kernel/environment/kernelspecs.ts';
 import { ownerKernelEnvNames, parseKernelEnvFlag } from '../../../../live/site/kernel-env.ts';
 
@@ -116,6 +120,20 @@ test("one's own kernels lack the secrets that NotebookOS uses, and containers th
   assert.is(own({ store: 's3://b/x' }), 'DATA PATH REDIS_PASSWORD');
   assert.is(own({ store: 'redis://r', docker: {} }), 'DATA AWS_PROFILE');
   assert.is(own({ grants: { accounts: {} } }), '');
+});
+
+test("references are expanded as in Jupyter, but only in a kernel.json's variables", () => {
+  const own = { PATH: `/cuda:$\{PATH}`, CACHE: '$HOME/$$x/$UNSET/$constructor', MODE: 'fast' };
+  const sent = { KERNEL_WORKING_DIR: '/$HOME', JPY_SESSION_NAME: '$HOME.ipynb' };
+  const { plain, templates } = splitKernelVariables({ env: { ...own, ...sent } });
+  assert.equal(withExpanded({ PATH: '/bin', HOME: '/ann', ...plain }, templates), {
+    ...sent,
+    PATH: '/cuda:/bin',
+    HOME: '/ann',
+    CACHE: '/ann/$x/$UNSET/$constructor',
+    MODE: 'fast',
+  });
+  assert.equal(splitKernelVariables({ env: own, isEnvironment: true }).plain, own);
 });
 
 test('--kernel-env takes names, but neither values nor reserved names', () => {

@@ -92,6 +92,33 @@ test('a course link names a repository and a visible folder of the user', () => 
       assert.throws(() => parseNbgitpullerLink({ repo, [name]: value }), /This link has/);
 });
 
+test("JupyterHub's links lead to the visitor's own file", async () => {
+  const lab = new ServedJupyterLab(jupyterLabSearchPaths(SITE), top, pino({ level: 'silent' }));
+  const http = await served({ lab });
+  try {
+    const { token } = (await (
+      await http.ask('/nbos/tokens', { method: 'POST', json: { name: 'ann' } })
+    ).json()) as { token: string };
+    const options = { redirect: 'manual', headers: { authorization: `token ${token}` } } as const;
+    for (const [link, page] of [
+      ['lab/tree/ml/week%201%23.ipynb?autodecode', '/lab/tree/ann/ml/week%201%23.ipynb'],
+      ['notebooks/a.ipynb', '/lab/tree/ann/a.ipynb'],
+      ['', '/lab'],
+      ['lab', '/lab'],
+      ['proxy/6006/', '/proxy/6006/'],
+      ['tree/..%2Fbob', null],
+      ['/example.org', null],
+      ['rstudio', null],
+    ] as const) {
+      const answer = await http.ask(`/hub/user-redirect/${link}`, options);
+      assert.is(answer.headers.get('location'), page, link);
+    }
+    assert.is(pageAfterLogin('/hub/user-redirect/tree/a?token=b'), '/hub/user-redirect/tree/a');
+  } finally {
+    await http.stop();
+  }
+});
+
 test('a login leads only to pages of the gateway, and without a token', () => {
   assert.is(pageAfterLogin('/git-pull?repo=a&token=b'), '/git-pull?repo=a');
   assert.is(pageAfterLogin('/?at=5&token=b&notebook=a&x=1'), '/?at=5&notebook=a');
