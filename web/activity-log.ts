@@ -208,7 +208,7 @@ function textOf({
     case 'host-drained':
       return 'is being drained, and gets no new work';
     case 'host-enabled':
-      return 'was enabled';
+      return 'gets work again';
     case 'opened':
       return 'was opened';
     case 'closing':

@@ -47,15 +47,16 @@ test('a username that looks like a heading does not drop the names above it', as
 });
 
 test('each line that gives no user is named', async () => {
-  const text = 'CS101,\nGroup,Login\n#1,ann\n# left,bob\n#N/A,cy\n"A,dee\nB",eve\n#REF!,fay';
+  const text =
+    'CS101,\nGroup,Login\n#1,ann\n# left,bob\n#N/A,cy\n"A,dee\nB",eve\n#REF!,fay\n######,gus';
   const table = await readClassTable('list', Readable.from([Buffer.from(text)]));
   const notes: string[] = [];
   const names = userNamesInClassList('list', table, (note) => notes.push(note));
-  assert.equal(names, ['ann', 'cy', 'eve', 'fay']);
+  assert.equal(names, ['ann', 'cy', 'eve', 'fay', 'gus']);
   assert.equal(notes.slice(1), [
     'list, line 1: skipped as a title',
     'list, line 4: skipped as a comment',
-    'list, line 6: this row goes on to line 7, because of a line break in quotes',
+    'list, line 6: quotes join lines 6 to 7 into one row, which gives only the user "eve". If they are several people, remove the quotes',
   ]);
   assert.equal(await namesIn('#1,ann\n#2,bob', '2'), ['ann', 'bob']);
 });

@@ -7,13 +7,7 @@ import {
 import { Dialog } from '../dialog.tsx';
 import { requestGateway } from '../gateway-request.ts';
 import { SignInLinkDaysField } from './add-people.tsx';
-import {
-  createSignInLink,
-  fetchSiteUrl,
-  newSignInLinks,
-  renewSignInLink,
-  revokeSignInLink,
-} from './requests.ts';
+import { createSignInLink, fetchSiteUrl, newSignInLinks, renewSignInLink } from './requests.ts';
 
 export interface PersonRecord {
   readonly usage: UserUsage;
@@ -92,9 +86,7 @@ export function SignInLinkDialog({ person: { usage, tokens }, onClose }: PersonP
       return;
     }
     const url = await fetchSiteUrl();
-    // A request that the gateway would refuse must not cost the user the old link.
-    if (link !== undefined) await renewSignInLink(name, days).then(() => revokeSignInLink(name));
-    await createSignInLink(name, url, days, link?.admin);
+    await createSignInLink(name, url, days, link);
     scrollTo(0, 0);
   };
   return (
@@ -107,8 +99,8 @@ export function SignInLinkDialog({ person: { usage, tokens }, onClose }: PersonP
       {link !== undefined && (
         <>
           <label class="choice">
-            <input type="radio" name="change" value="renew" defaultChecked /> Extend the link that{' '}
-            {name} has
+            <input type="radio" name="change" value="renew" defaultChecked /> Keep the link that{' '}
+            {name} has. It then ends after the days below, counted from today.
           </label>
           <label class="choice">
             <input type="radio" name="change" value="replace" /> Replace it. The old link stops

@@ -54,21 +54,17 @@ export async function createSignInLink(
   name: string,
   url: string,
   days: number,
-  admin = false,
+  replaced?: TokenRecord,
 ): Promise<void> {
   const record = await requestGateway<TokenRecord>('nbos/tokens', 'POST', {
     name,
     days,
-    admin,
+    admin: replaced?.admin ?? false,
+    replaces: replaced !== undefined,
     label: SIGN_IN_TOKEN_LABEL,
   });
   forgetLink(record.name);
   newSignInLinks.value = [...newSignInLinks.value, signInLinkOf(record, url)];
-}
-
-export async function revokeSignInLink(name: string): Promise<void> {
-  await requestGateway(`${tokensOf(name)}?label=${SIGN_IN_TOKEN_LABEL}`, 'DELETE');
-  forgetLink(name);
 }
 
 export function renewSignInLink(name: string, days: number): Promise<TokenRecord> {

@@ -17,6 +17,7 @@ export class ReattachedCell {
   readonly done: Promise<void>;
   /** true once the request has ended, or the user has run the cell again */
   isDisposed = false;
+  readonly cellId: string;
   readonly #kernel: Kernel;
   readonly #cell: CodeCell;
   readonly #msgId: string;
@@ -28,10 +29,12 @@ export class ReattachedCell {
   #resolve: () => void = () => undefined;
   #count: number | null = null;
   #prompted = '';
+  #isCutOff = false;
 
   constructor(kernel: Kernel, cell: CodeCell, msgId: string) {
     this.#kernel = kernel;
     this.#cell = cell;
+    this.cellId = cell.model.id;
     this.#msgId = msgId;
     this.#former = cell.outputArea.future;
     this.done = new Promise((resolve) => (this.#resolve = resolve));
@@ -44,6 +47,11 @@ export class ReattachedCell {
    */
   get isAttached(): boolean {
     return !this.#cell.isDisposed && this.#cell.outputArea.future === this;
+  }
+
+  /** Whether the cell has gone before its request ended. JupyterLab makes a moved cell anew. */
+  get isCutOff(): boolean {
+    return this.isDisposed ? this.#isCutOff : this.#cell.isDisposed;
   }
 
   readonly #receive = (_: unknown, message: LabKernelMessage): void => {
@@ -115,6 +123,7 @@ export class ReattachedCell {
   }
 
   dispose(): void {
+    this.#isCutOff = this.isCutOff;
     this.isDisposed = true;
     this.#kernel.iopubMessage.disconnect(this.#receive);
     this.#resolve();

@@ -46,7 +46,13 @@ export class CellReattacher {
    */
   async update({ input, finished = 0 }: NotebookStatus): Promise<void> {
     this.#finished = finished;
-    for (const each of this.#followed?.values() ?? []) each.prompt(input);
+    for (const [msgId, each] of this.#followed ?? []) {
+      each.prompt(input);
+      if (!each.isCutOff) continue;
+      each.dispose();
+      this.#followed!.delete(msgId);
+      reattachRemadeCells(this.#panel.context.model, [each.cellId]);
+    }
     const isUrgent = this.#remade().size > 0 && Number.isFinite(this.#askAgainAt);
     if (Date.now() < this.#askAgainAt && !isUrgent) return;
     this.#askAgainAt = Number.POSITIVE_INFINITY;
@@ -110,7 +116,10 @@ export class CellReattacher {
     const absent: RecentCell[] = [];
     for (const [key, run] of latest) {
       const own = this.#cellWith(run.cellId);
-      if (own && remade.has(key) && !own.outputArea.future) this.#follow(own, run);
+      // JupyterLab hands the future of a cell that it moves on to the new cell.
+      const future = own?.outputArea.future;
+      const isFree = !future || (future instanceof ReattachedCell && future.isCutOff);
+      if (own && remade.has(key) && isFree) this.#follow(own, run);
       if (remade.has(key) || run.session === this.#kernel.clientId || wanted?.has(key) === false)
         continue;
       // Find the notebook's cell by id, else by source code: before nbformat 4.5, files have no

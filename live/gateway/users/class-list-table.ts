@@ -21,7 +21,7 @@ const OTHER_HEADING =
   /^((sur|first|last|full|given|family|vor|nach|familien)?name|email(add?resse?)?|(pré)?nom|nombre|apellidos?)$/;
 
 /** Values that begin with # and are no comment: a group such as #1, and a spreadsheet's errors. */
-const VALUE_WITH_HASH = /^#(\d+\w?|N\/[AD]|N[VB]|[\p{Lu}¡¿/0]+[!?])? *([,;\t|]|$)/u;
+const VALUE_WITH_HASH = /^#(\d+\w?|N\/[AD]|N[VB]|[\p{Lu}¡¿/0]+[!?]|##+(?=[,;\t|]))? *([,;\t|]|$)/u;
 
 export interface ClassTableRow {
   line: number;

@@ -23,7 +23,9 @@ export function userNamesInClassList(
   for (const row of rows) {
     const place = `${file}, line ${row.line}: `;
     if (row.lastLine > row.line)
-      note(`${place}this row goes on to line ${row.lastLine}, because of a line break in quotes`);
+      note(
+        `${place}quotes join lines ${row.line} to ${row.lastLine} into one row, which gives only the user "${row.fields[column] ?? ''}". If they are several people, remove the quotes`,
+      );
     if (isNoPerson(row, headings)) {
       note(`${place}skipped, because it is no person`);
       continue;

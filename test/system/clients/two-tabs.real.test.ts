@@ -163,6 +163,29 @@ for (const isTyping of [false, true])
     await allHave(isTyping ? 'x=1' : 'x=', loop);
   });
 
+check('a cell that a merge has made anew goes on printing after her own move', async () => {
+  const waits = '[time.sleep(0.1) for _ in iter(lambda: os.path.exists("go-moved"), True)]';
+  const loop = `import os, time; print("BE"+"GUN"); ${waits}; print("DO"+"NE")`;
+  await beginWith(loop, 'x=1');
+  await editor(a, 'import os').click();
+  await a.keyboard.press('Shift+Enter');
+  await output(a, 'BEGUN').waitFor();
+  await save(a);
+  await a.keyboard.press('Enter');
+  await move(b, 'x=1', 'Up');
+  await save(b);
+  await allHave('x=1', loop);
+  await a.locator('.jp-InputPrompt', { hasText: '[*]' }).waitFor();
+  await move(a, 'import os', 'Up');
+  await shows(a, [loop, 'x=1']);
+  writeFileSync(join(site.work, 'ann', 'go-moved'), '');
+  await output(a, 'DONE').waitFor();
+  assert.is(await output(a, 'BEGUN').textContent(), 'BEGUN\nDONE\n');
+  await a.locator('.jp-InputPrompt', { hasText: '[*]' }).waitFor({ state: 'detached' });
+  await save(a);
+  await allHave(loop, 'x=1');
+});
+
 check('her typing stays in a cell that she deletes in the other tab, unwarned', async () => {
   await beginWith('e=5', 'f=6', 'g=7');
   const warnings = a.getByText('Another program has removed');

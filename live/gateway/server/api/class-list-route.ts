@@ -10,6 +10,7 @@ import { readJsonBody } from '../../http/request-bodies.ts';
 import type { Route } from '../../http/responses.ts';
 import { parseUserName, userNamesInClassList } from '../../users/class-list.ts';
 import { AmbiguousColumnError, readClassTable } from '../../users/class-list-table.ts';
+import { refuseReservedName } from '../../users/user-tokens.ts';
 
 export const CLASS_LIST_BODY = z.strictObject({
   names: z.array(z.string()).default([]),
@@ -28,7 +29,9 @@ export function classListRoute(limits: HttpLimits): Route {
     handle: async (context) => {
       const asked = await readJsonBody(context, CLASS_LIST_BODY, limits.bodyBytes);
       try {
-        return context.json(await classListOf(asked));
+        const list = await classListOf(asked);
+        for (const name of list.names) refuseReservedName(name);
+        return context.json(list);
       } catch (error) {
         if (!(error instanceof NbosError)) throw error;
         const hint = error instanceof AmbiguousColumnError ? CHOOSE_COLUMN : error.hint;

@@ -26,6 +26,7 @@ export const RELEASE_NAME_BODY = z.strictObject({ keepFiles: z.boolean().default
 export function newTokenBodySchema(limits: Pick<HttpLimits, 'mostTokenDays' | 'tokenDays'>) {
   return TOKEN.extend({
     days: z.number().int().min(1).max(limits.mostTokenDays).default(limits.tokenDays),
+    replaces: z.boolean().default(false).describe('revoke the token with this label first'),
   });
 }
 
@@ -75,11 +76,17 @@ export function tokenRoutes(given: TokenParts): Route[] {
       path: '/nbos/tokens',
       admin: true,
       handle: async (context) => {
-        const { name, admin, days, label } = await readJsonBody(context, schema, limits.bodyBytes);
+        const body = await readJsonBody(context, schema, limits.bodyBytes);
+        const { name, admin, days, label, replaces } = body;
         refuseReservedName(users.nameFor(name), admin);
         await accounts?.of(users.nameFor(name));
         await refuseNameWithLeftoverData(parts, users.nameFor(name));
-        const action = users.has(users.nameFor(name)) ? 'add-token' : 'add-user';
+        const usual = users.has(users.nameFor(name)) ? 'add-token' : 'add-user';
+        const action = replaces ? 'replace-token' : usual;
+        if (replaces) {
+          await users.remove(users.nameFor(name), label);
+          await dropUser(users.nameFor(name));
+        }
         const record = await users.add(name, admin, days, label);
         recordChange(context, { action, subject: record.name, label, isAdmin: admin });
         const folders = await files.welcome({ id: record.name, admin });

@@ -74,6 +74,8 @@ test('changes to people and hosts are recorded, with who made them', async () =>
     ['POST', 'tokens', { name: 'ann', label: 'ci', admin: true }],
     ['POST', 'tokens', { name: 'ann', label: 'link' }],
     ['POST', 'tokens/ann/renew', { label: 'link' }],
+    ['POST', 'tokens', { name: 'ann', label: 'link', replaces: true, days: 0 }],
+    ['POST', 'tokens', { name: 'ann', label: 'link', replaces: true }],
     ['PUT', 'users/ann', { gpus: 2, weight: null }],
     ['DELETE', 'tokens/ann?label=link'],
     ['DELETE', 'tokens/ann'],
@@ -93,12 +95,13 @@ test('changes to people and hosts are recorded, with who made them', async () =>
   const ofAnn = [
     'ann was added, with a sign-in link, by admin',
     'ann was given the token "ci" with an administrator\'s rights by admin',
-    'ann had a sign-in link extended by admin',
+    'ann had a sign-in link renewed by admin',
+    'ann had a sign-in link replaced by admin',
     'ann had limits changed (GPUs: 2; weight: the default) by admin',
     'ann had a sign-in link revoked by admin',
     'ann was removed by admin',
   ];
-  assert.equal(seen, [[...ofAnn, 'Host h1 was drained by admin'], ofAnn, []]);
+  assert.equal(seen, [[...ofAnn, 'Host h1 was told to drain by admin'], ofAnn, []]);
 });
 
 test.run();
