@@ -61,7 +61,10 @@ export function CellDetails({ cell: logged, record, path, isFirst, isChosen }: C
         <span class={`status ${state?.is ?? (isFailureOutcome(outcome) ? 'failed' : '')}`}>
           {state ? STATE_LABELS[state.is] : outcomeLabel(outcome)}
         </span>
-        <span class="number">{record?.count ? `[${record.count}]` : `cell ${cell.cell}`}</span>
+        <span class="number">
+          cell {cell.cell}
+          {record?.count ? ` [${record.count}]` : ''}
+        </span>
         <code>{line}</code>
         <span class="time">{waitTimeText(total)}</span>
       </summary>

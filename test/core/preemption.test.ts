@@ -71,7 +71,9 @@ test('in a crowded class, reserved whole GPUs do not pass from cell to cell as u
   for (const seed of [1, 2, 3]) {
     const trace = synthesize({ profile: 'class', sessions: 10, hours: 4, seed });
     const server = { hosts: 1, gpusPerHost: 2, gpuSizeMb: 16_000, replicas: 1 };
-    const config = buildRunConfig(fairPolicy, { ...SCENARIOS.fixed, ...server }, { seed });
+    // The bound below holds for these costs.
+    const costs = { parkMs: 1_000, unparkMs: 1_000 };
+    const config = buildRunConfig(fairPolicy, { ...SCENARIOS.fixed, ...server }, costs, { seed });
     const delays: number[] = [];
     new SimulationEngine(trace, fairPolicy, config, {
       before() {},

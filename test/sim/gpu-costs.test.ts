@@ -11,7 +11,7 @@ import { type Cell, notebooks, runCells } from './run-cells.ts';
 /** A model of 6 GB takes 3 s to park, 4 s to restore, 6 s to read, 1 s to load and 0.5 s to copy. */
 function configOf(options: PartialConfig) {
   const cluster = { hosts: 1, gpusPerHost: 2, fixed: true, replicas: 1, loop: 'open' } as const;
-  const speeds = { unparkMs: 2_000, hostToDeviceGbPerS: 6, deviceToHostGbPerS: 12 };
+  const speeds = { parkMs: 1_000, unparkMs: 2_000, hostToDeviceGbPerS: 6, deviceToHostGbPerS: 12 };
   const model = { gpuMemory: 'kept', modelSizesMb: { large: 6_000 } } as const;
   return buildRunConfig(notebookosPolicy, ZERO_OVERHEAD_OPTIONS, cluster, speeds, model, options);
 }

@@ -100,7 +100,7 @@ export function SignInLinkDialog({ person: { usage, tokens }, onClose }: PersonP
         <>
           <label class="choice">
             <input type="radio" name="change" value="renew" defaultChecked /> Keep the link that{' '}
-            {name} has. It then ends after the days below, counted from today.
+            {name} has. Its time starts again today.
           </label>
           <label class="choice">
             <input type="radio" name="change" value="replace" /> Replace it. The old link stops

@@ -69,7 +69,7 @@ test('a cell that waits for GPU memory says why, stays on its GPU, and continues
 test('clusterUsage lists a waiting cell with all the GPU memory that it needs', async () => {
   await crowded();
   const { state } = kit.controlPlane.loop.core;
-  assert.is(clusterUsage(state, state.now).waiting[0]!.neededMb, 7_000);
+  assert.is(clusterUsage(state, state.now).waiting[0]!.neededMb, 7_350, 'with its margin');
 });
 
 test('the JupyterLab toolbar shows that a cell waits for GPU memory', async () => {

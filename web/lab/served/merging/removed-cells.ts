@@ -64,8 +64,12 @@ export class RemovedCellsNotifier {
     const { model } = this.#context;
     this.#offer.cells = [];
     for (const [at, cell] of cells) {
-      const present = [...model.cells];
       // The cell with the cursor stays when it is removed, but without its text.
+      const emptied = [...model.cells].findIndex(
+        ({ id, sharedModel }) => id === cell.id && sharedModel.getSource() === '',
+      );
+      if (emptied >= 0) model.sharedModel.deleteCell(emptied);
+      const present = [...model.cells];
       const namesake = present.find(({ id }) => id === cell.id);
       if (namesake?.sharedModel.getSource() === cell.source) continue;
       const { id: _, ...withoutId } = cell;
