@@ -165,7 +165,7 @@ test('users who all want more get shares by their weights', () => {
 
 test('a higher priority comes first, and the lower one is not starved', () => {
   const trace = traceOf([...greedy('ann', 1, 2, 2 * DAY_MS), ...greedy('bob', 1, 2, 2 * DAY_MS)]);
-  const options = { ...ONE_HOST, userPriorities: { bob: 1 } };
+  const options = { ...ONE_HOST, userPriorities: { bob: 1 }, parkMs: 1_000, unparkMs: 1_000 };
   const { held } = play(trace, options, { untilMs: DAY_MS });
   // One slice of a minute on two GPUs in each hour.
   assert.ok(held.get('ann')! > 0.7 && held.get('ann')! < 1.2, `${[...held]}`);

@@ -13,7 +13,9 @@ async function meanOf(name: string): Promise<{ lost: number; restarts: number }>
   const mean = { lost: 0, restarts: 0 };
   for (const seed of SEEDS) {
     const trace = synthesize({ profile: 'class', sessions: 20, hours: 24, seed });
-    const config = buildRunConfig(policy, serverConfig(DEFAULT_SERVER), { parking: false, seed });
+    // With the default share, notebooks that cannot move fill a GPU on one of these days.
+    const options = { parking: false, stayingShare: 0.25, seed };
+    const config = buildRunConfig(policy, serverConfig(DEFAULT_SERVER), options);
     const { summary } = await simulateToFolder({ trace, policy, config });
     assert.is(summary['completed'], summary['cells']);
     mean.lost += Number(summary['daily_lost_minutes']) / SEEDS.length;

@@ -135,7 +135,8 @@ const MAY_DISCARD = {
   'the value is then saved in a slower way, or reported':
     'card_of copies_on_write data_of_member find_witness joins load_or_break look made_again ' +
     'part_of_package shape_of handle_park',
-  'the object has no such part': 'ask_psutil attributes_of module_names namespace_of take',
+  'the object has no such part':
+    'ask_psutil attributes_of module_names namespace_of ranges_of_array take',
   'it keeps the process': 'run_probes',
   'a value that needs the module reports it': 'give import_named import_now',
   'no value depends on it':
