@@ -64,6 +64,7 @@ TESTED: frozenset[str] = frozenset((
     'polars',
     'pyarrow',
     'pydantic',
+    'pygments',
     'pyro',
     'pytorch_lightning',
     'regex',

@@ -189,7 +189,7 @@ class WithHelper(Plain):
             {'key': '07' * 32, 'directory': folder, 'blobs': os.path.join(folder, 'blobs')})
         LIBRARIES.ignored |= unwatched
 
-    def hear(self, socket, kind, content, parent, ident):
+    def hear(self, socket, kind, content, parent, ident, metadata=None):
         if kind == 'stream':
             self.notes.append(content['text'])
 

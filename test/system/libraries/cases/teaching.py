@@ -184,3 +184,16 @@ print(words.match('red fox').captures('word'), regex.findall(r'\d\d', '123', ove
 regex.DEFAULT_VERSION = regex.VERSION1
 # %%
 print(named.search('a fix')[0], regex.sub(r'[[a-z]--[aeiou]]', '.', 'hen'), regex.DEFAULT_VERSION)
+
+# case: highlighting with Pygments
+# classes: pygments.lexers.python.PythonLexer pygments.formatters.html.HtmlFormatter
+from pygments import highlight
+from pygments.formatters import HtmlFormatter
+from pygments.lexers import get_lexer_by_name
+lexer, formatter = get_lexer_by_name('python', stripall=True), HtmlFormatter(style='monokai')
+# %%
+print(highlight('print(1)', lexer, formatter))
+sql = get_lexer_by_name('sql')
+# %%
+print(highlight('select 1', sql, formatter), highlight('x = 1', lexer, formatter))
+print(formatter.get_style_defs('.a')[:200])
