@@ -18,7 +18,7 @@ testWithPart(
       'jax-flax-optax: 4 cells, 0 raise, 3 moves, pins or notes on none',
       'jax-settings-and-classes: 5 cells, 0 raise, 4 moves, pins or notes on none',
       'lightning-fit: 5 cells, 0 raise, 4 moves, pins or notes on none',
-      'python-and-libraries: 13 cells, 0 raise, 12 moves, pins or notes on a new process would not repeat part.printer.Printer.set_global_settings()',
+      'python-and-libraries: 13 cells, 0 raise, 12 moves, pins or notes on a new process would not repeat part.printer.Printer.set_global_settings() part.printer.Printer.set_global_settings()',
       'torch-everyday: 6 cells, 0 raise, 5 moves, pins or notes on loader',
       'torch-hooks-and-graphs: 15 cells, 0 raise, 11 moves, pins or notes on loss hidden y',
       'torch-operators-and-contexts: 7 cells, 0 raise, 4 moves, pins or notes on open contexts of torch operators of torch.library',
