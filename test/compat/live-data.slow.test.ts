@@ -143,7 +143,9 @@ async function assertFormatsOfJobs(site: Site) {
   await client.run('%undo early');
   const { text } = await client.run("import os; print(number, os.environ['API_KEY'])");
   client.close(true);
-  assert.is(text, `41 ${SECRET}\n`);
+  // The site was recorded in another directory, which each process that takes over notes.
+  const moved = /^NotebookOS: .* could not start in its directory.*\n/;
+  assert.is(text.replace(moved, ''), `41 ${SECRET}\n`);
 }
 
 /** Checks the formats that came with JupyterLab, which need not be installed for that. */
