@@ -55,7 +55,10 @@ export async function runServerDemo(given: ParsedArguments): Promise<void> {
     .flatMap(({ days }) => days)
     .filter(({ summary }) => summary['completed'] !== summary['cells']).length;
   if (unfinished > 0)
-    printNote(given, `warning: ${unfinished} runs did not complete all their cells`);
+    printNote(
+      given,
+      `warning: in ${unfinished} of the simulations behind these tables, some cells were not completed`,
+    );
   const { finding, tables, command, day } = await writeServerReport(server, outcomes, out);
   const texts = tables.map(({ title, columns, rows }) => `${title}\n${textTable(columns, rows)}\n`);
   const runs = outcomes.flatMap(({ variant, days }) => (variant.kind === 'given' ? days : []));

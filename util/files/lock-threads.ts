@@ -13,7 +13,10 @@ import { KeyedQueue } from '../async/keyed-queue.ts';
 
 export type LockAttempt = 'locked' | 'taken' | 'unavailable';
 
-/** The wait for an answer has many steps, so that one stall of this process does not end it. */
+/**
+ * How many waits of STEP_MS a thread gets to lock a file. With a single timeout, a pause of this
+ * whole process would make a working file system look as if its locks hung.
+ */
 const MAX_ANSWER_STEPS = 50;
 const STEP_MS = 100;
 const IDLE_MS = 60_000;

@@ -49,7 +49,10 @@ export class ReattachedCell {
     return !this.#cell.isDisposed && this.#cell.outputArea.future === this;
   }
 
-  /** Whether the cell has gone before its request ended. JupyterLab makes a moved cell anew. */
+  /**
+   * Whether the cell's widget was destroyed while its code still ran, so that it shows no more
+   * output. JupyterLab replaces the widget when the user moves a cell.
+   */
   get isCutOff(): boolean {
     return this.isDisposed ? this.#isCutOff : this.#cell.isDisposed;
   }

@@ -103,7 +103,10 @@ class Indicator {
     await this.#poll();
   }
 
-  /** A kernel's own answer waits until its process has started, which may take minutes. */
+  /**
+   * Whether NotebookOS runs this kernel. In the JupyterLab that the gateway serves, it runs all of
+   * them. Elsewhere the kernel must say so, which it can only once its process has started.
+   */
   async #isOurs(kernel: Kernel): Promise<boolean> {
     if (this.#lab.PageConfig.getOption('nbosUser') !== '') return true;
     const info = await kernel.info.catch(() => undefined);

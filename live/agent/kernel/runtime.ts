@@ -292,8 +292,9 @@ export interface ApplyResult {
    */
   waiting?: readonly string[];
   /**
-   * Imported packages that have since been upgraded or removed, and modules whose code is neither
-   * the state's nor their file's. If there are any, nothing was loaded: it takes a fresh process.
+   * What this process has imported in a wrong version: packages that were since upgraded or
+   * removed, and modules that match neither the saved variables nor their file on disk. If there
+   * are any, nothing was loaded, and the process must be replaced.
    */
   outdated?: readonly string[];
   /** A module has newer code than the state was made with. A further edit would outdate it. */

@@ -204,7 +204,7 @@ function mergeCell(
       ? []
       : [mine, theirs].filter(({ outline }) => outline[part] !== before?.[part]);
   const changers = changersOf('source');
-  // Like a deletion, clearing a cell gives way to an edit.
+  // If one author empties a cell and the other edits it, the edit wins without a conflict.
   const writers = changers.filter(({ outline }) => !outline.isEmpty);
   const editors = writers.length > 0 ? writers : changers.slice(0, 1);
   if (editors.length === 2) {

@@ -116,7 +116,10 @@ export interface PackageEnvironment {
   prefix: string;
   /** Directories with the executables of installed packages, to be added to the kernel's PATH. */
   bins: readonly string[];
-  /** Root of the operator's environment on which it is layered, unless that is the system's. */
+  /**
+   * Root of the operator's Python environment, whose packages the user's environment also sees.
+   * Absent for /usr and /usr/local, which Jupyter searches anyway.
+   */
   below?: string;
 }
 

@@ -40,7 +40,10 @@ export function showMerge(
   lab.Notification.warning(text, { autoClose: false });
 }
 
-/** Empties the cell at this index of `mine` instead of deleting it, so that typing stays there. */
+/**
+ * If the merge deletes the cell in which the user is typing (index `at` of this tab's notebook),
+ * keeps it as an empty cell. Otherwise her next keys would land elsewhere.
+ */
 function withCellAt(at: number, mine: ContentsNotebook, merged: MergedNotebook): MergedNotebook {
   const own = mine.cells[at];
   if (own === undefined || merged.cells.some(({ mineAt }) => mineAt === at)) return merged;
