@@ -26,15 +26,16 @@ export async function requestGateway<T>(
   body?: unknown,
   headers: Readonly<Record<string, string>> = {},
 ): Promise<T> {
+  // A Jupyter Server that forwards the request wants its XSRF cookie repeated in a header.
+  const xsrf = /\b_xsrf=([^;]*)/.exec(globalThis.document?.cookie ?? '')?.[1];
   const asked = fetch(path, {
     method,
     signal: AbortSignal.timeout(LIMIT_MS),
-    ...(body === undefined
-      ? {}
-      : {
-          headers: { ...headers, 'content-type': 'application/json' },
-          body: JSON.stringify(body),
-        }),
+    headers: {
+      ...(xsrf && { 'x-xsrftoken': xsrf }),
+      ...(body !== undefined && { ...headers, 'content-type': 'application/json' }),
+    },
+    ...(body !== undefined && { body: JSON.stringify(body) }),
   });
   const response = await asked.catch(() => undefined);
   const text = await response?.text().catch(() => undefined);

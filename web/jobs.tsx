@@ -22,8 +22,10 @@ interface JobsProps {
 }
 
 /** Terminals and shells are listed only if their user may have to act, or has missed their end. */
-export function isJobListed({ role, gpus, endedAt, leftRunning, closedFor }: JobStatus): boolean {
+export function isJobListed(job: JobStatus): boolean {
+  const { role, state, gpus, endedAt, leftRunning, closedFor } = job;
   if (role === 'batch' || leftRunning.length > 0) return true;
+  if (role === 'extensions') return endedAt === null || state === 'failed';
   return gpus > 0 && (endedAt === null || closedFor !== null);
 }
 

@@ -426,7 +426,9 @@ function addExtensionGroup(program: CommandParser): void {
       group,
       'install',
       'add the extension, on the machine where Jupyter runs',
-      { prefix: stringOption('install below PREFIX/share/jupyter (default: of this user)') },
+      {
+        prefix: stringOption('install into the Python environment PREFIX (default: of this user)'),
+      },
       async (given) => (await actions()).installExtension(given),
     );
     return addCommand(

@@ -23,6 +23,7 @@ import { GPU_FEATURES_CHECK, GPUS_CHECK, QUICK_GPU_FEATURES_CHECK } from './chec
 import { IMAGE_CHECK } from './checks/image.ts';
 import { INSTALLATION_CHECK } from './checks/installation.ts';
 import { HOST_KEYS_CHECK, JOIN_CHECK } from './checks/join.ts';
+import { JUPYTER_EXTENSIONS_CHECK } from './checks/jupyter-extensions.ts';
 import { NODE_CHECK, OPEN_FILES_CHECK } from './checks/node.ts';
 import { PYTHON_CHECK } from './checks/python.ts';
 import { STORE_CHECK } from './checks/store.ts';
@@ -50,6 +51,7 @@ export const CHECKS: readonly DoctorCheck[] = [
   SHARED_MEMORY_CHECK,
   WORKSPACE_CHECK,
   PYTHON_CHECK,
+  JUPYTER_EXTENSIONS_CHECK,
   ENGINE_CHECK,
   CGROUPS_CHECK,
   CONTAINER_LIMITS_CHECK,

@@ -37,6 +37,8 @@ export interface HostUnderCheck {
   unusedOptions?: readonly string[];
   /** on a server of `nbos install`, the missing changes to the machine and their consequences */
   installationLacks?: readonly string[] | undefined;
+  /** where the gateway looks for JupyterLab and extensions, if it runs on this machine */
+  labPlaces?: Record<'lab' | 'extensions', readonly string[]> | undefined;
   env: NodeJS.ProcessEnv;
   /** present with --gpu, which runs kernels on the idle GPUs */
   gpuTrial?: GpuTrialOptions;

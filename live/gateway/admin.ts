@@ -407,6 +407,13 @@ export class GatewayAdmin {
     return this.#options.links.request(host, asked, 1.5 * PORT_FORWARD_TIMEOUT_MS);
   }
 
+  /** What a kernel is doing; undefined if it is unknown. */
+  stateOf(id: string): NotebookState | undefined {
+    const { table, states } = this.#options.controlPlane;
+    const kernel = table.get(id);
+    return kernel && states.of(kernel);
+  }
+
   #knownHost(id: string): LiveHost {
     const host = this.#options.controlPlane.hosts.get(id);
     if (host !== undefined) return host;

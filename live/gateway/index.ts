@@ -37,7 +37,7 @@ export { JournalChunkReader, journalFileName, listJournalFiles } from './record/
 export { RestartingGateway } from './restart-on-failure.ts';
 export { dashboardRoutes } from './server/api/dashboard-routes.ts';
 export { JournalStreams } from './server/api/journal-streams.ts';
-export { findJupyterLab } from './server/lab/installation.ts';
+export { findJupyterLab, readLabInstallation } from './server/lab/installation.ts';
 export { EXTENSION_NAME, loadNbosExtension } from './server/lab/nbos-extension.ts';
 export { OPENID_SETTINGS_SCHEMA, type OpenIdSettings } from './server/openid/client.ts';
 export { stateFile } from './state-file.ts';

@@ -1,3 +1,4 @@
+import { requestGateway } from '../gateway-request.ts';
 import type {
   Application,
   FileBrowser,
@@ -6,6 +7,7 @@ import type {
   MainMenu,
 } from './jupyterlab-types.ts';
 import { addGatewayLabCommands } from './served/commands.ts';
+import { addJobCommands } from './served/job-commands.ts';
 import { mergeExternalChanges } from './served/merging/external-changes.ts';
 import { explainMissingRenderers } from './served/missing-renderers.ts';
 import { createKernelAwaitingExecutor } from './served/run-cells-once-kernel-starts.ts';
@@ -29,7 +31,7 @@ const PACKAGES = [
   '@jupyterlab/coreutils',
   '@jupyterlab/ui-components',
 ];
-/** Packages used only where the gateway serves JupyterLab, because Notebook 7 lacks some. */
+/** Packages used only where a server has our routes. Notebook 7 lacks the launcher. */
 const SERVED_PACKAGES = [
   '@jupyterlab/application',
   '@jupyterlab/filebrowser',
@@ -59,9 +61,10 @@ function servedPluginsOf(lab: LabModules): object[] {
     id: 'notebookos:served',
     description: 'Adds jobs, terminals with a GPU and the trash.',
     autoStart: true,
-    requires: [lab.IDefaultFileBrowser, lab.ILauncher, lab.IMainMenu],
-    activate: (app: Application, browser: FileBrowser, launcher: Launcher, menu: MainMenu): void =>
-      addGatewayLabCommands(lab, app, browser, launcher, menu),
+    requires: [lab.IDefaultFileBrowser, lab.IMainMenu],
+    optional: lab.ILauncher ? [lab.ILauncher] : [],
+    activate: (app: Application, browser: FileBrowser, menu: MainMenu, launcher?: Launcher): void =>
+      addGatewayLabCommands(lab, app, browser, menu, launcher),
   };
   // The last provider wins. JupyterLab's own stays enabled, so that notebooks work without ours.
   const executor = {
@@ -82,17 +85,39 @@ function servedPluginsOf(lab: LabModules): object[] {
     autoStart: true,
     activate: () => explainMissingRenderers(lab),
   };
-  const merging = {
+  return [commands, mergingPluginOf(lab), executor, connectionLost, renderers];
+}
+
+function mergingPluginOf(lab: LabModules): object {
+  return {
     id: 'notebookos:merging',
     description: "Shows others' changes to a notebook's file in its open tab.",
     autoStart: true,
     activate: (app: Application) => mergeExternalChanges(lab, app),
   };
-  return [commands, merging, executor, connectionLost, renderers];
+}
+
+/** For a Jupyter Server, such as a hub's, in which our server extension forwards our routes. */
+function forwardedPluginsOf(lab: LabModules): object[] {
+  const me = `${lab.PageConfig.getOption('baseUrl')}nbos/me`;
+  const jobs = {
+    id: 'notebookos:jobs',
+    description: 'Adds jobs.',
+    autoStart: true,
+    requires: [lab.IDefaultFileBrowser],
+    activate: (app: Application, browser: FileBrowser): void =>
+      void requestGateway<{ identity: { username: string } }>(me).then(
+        ({ identity }) => addJobCommands(lab, app, browser, identity.username),
+        ({ message }) => lab.Notification.warning(message, { autoClose: false }),
+      ),
+  };
+  return [jobs, mergingPluginOf(lab)];
 }
 
 async function load(packages: readonly string[]): Promise<LabModules> {
-  const loaded = packages.map(async (name) => (await Object.values(shared[name]!)[0]!.get())());
+  const loaded = packages
+    .filter((name) => name in shared)
+    .map(async (name) => (await Object.values(shared[name]!)[0]!.get())());
   return Object.assign({}, ...(await Promise.all(loaded)));
 }
 
@@ -105,7 +130,9 @@ containers['notebookos'] = {
   get: async () => {
     const lab = await load(PACKAGES);
     const isServed = lab.PageConfig.getOption('nbosUser') !== '';
-    const more = isServed ? servedPluginsOf({ ...lab, ...(await load(SERVED_PACKAGES)) }) : [];
+    const pluginsOf = isServed ? servedPluginsOf : forwardedPluginsOf;
+    const hasRoutes = isServed || lab.PageConfig.getOption('nbosForwards') === 'true';
+    const more = hasRoutes ? pluginsOf({ ...lab, ...(await load(SERVED_PACKAGES)) }) : [];
     return () => ({ __esModule: true, default: [pluginOf(lab), ...more] });
   },
 };

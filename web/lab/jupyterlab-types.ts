@@ -96,7 +96,12 @@ export interface NotebookPanel extends Widget {
     readonly ready: Promise<void>;
     readonly saveState: Signal<string>;
     readonly path: string;
-    readonly model: { readonly dirty: boolean; readonly defaultKernelName: string };
+    readonly model: {
+      readonly dirty: boolean;
+      readonly defaultKernelName: string;
+      readonly metadataChanged: Signal<unknown>;
+      getMetadata(key: string): unknown;
+    };
     save(): Promise<void>;
   };
   readonly content: {
@@ -142,6 +147,7 @@ export interface CellExecutorOptions {
 
 /** The JupyterLab application object, which the extension receives when it is activated. */
 export interface Application {
+  readonly restored: Promise<void>;
   readonly commands: Commands;
   readonly shell: {
     readonly currentWidget: NotebookPanel | null;
@@ -248,7 +254,8 @@ export interface LabModules {
   RenderMimeRegistry: { prototype: Renderers };
   IConnectionLost: object;
   IDefaultFileBrowser: object;
-  ILauncher: object;
+  /** absent in Notebook 7 */
+  ILauncher?: object;
   IMainMenu: object;
   /** since JupyterLab 4.2, as is `runCell` */
   INotebookCellExecutor?: object;

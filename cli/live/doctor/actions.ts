@@ -33,6 +33,7 @@ import { resolveGrantSettings } from '../../../live/site/account-and-dataset-opt
 import { dataFolder, gatewayDataFolder, readClusterFile } from '../../../live/site/cluster-file.ts';
 import { resolveDockerSettings } from '../../../live/site/docker-options.ts';
 import { warnIfSimulatorOption } from '../../../live/site/effective-settings.ts';
+import { jupyterLabSearchPaths } from '../../../live/site/jupyterlab-paths.ts';
 import type { Settings } from '../../../live/site/settings.ts';
 import { gatewayRunsKernels, readSiteFile } from '../../../live/site/site-file.ts';
 import { removedOptionsWarnings } from '../../../util/config/removed-options.ts';
@@ -222,6 +223,16 @@ function dockerOf(host: Settings, data: string): DockerSettings | undefined {
   }
 }
 
+/** Undefined if no gateway has run with this data directory, or this user may not read it. */
+function labPlacesOf({ python }: Settings, data: string): HostUnderCheck['labPlaces'] {
+  try {
+    const cluster = readClusterFile(data);
+    return cluster && jupyterLabSearchPaths({ ...cluster, python: python || cluster.python });
+  } catch {
+    return undefined;
+  }
+}
+
 /**
  * Builds the configuration that `nbos doctor` examines from the flags and the host's settings.
  * @throws NbosError usage, config-bad-value
@@ -261,5 +272,6 @@ function described(given: ParsedArguments, host: Settings): HostUnderCheck {
     installationLacks:
       host.config === SITE_FILE && existsSync(UNIT_FILE) ? missingSystemSettings() : undefined,
     unusedOptions: unusedOptionsOf(host),
+    labPlaces: labPlacesOf(host, dataFolder(host.data ?? data)),
   };
 }

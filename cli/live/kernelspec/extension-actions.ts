@@ -3,8 +3,13 @@ import { join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import { EXTENSION_NAME, loadNbosExtension } from '../../../live/gateway/index.ts';
 import { unwritableError } from '../../../util/files/output.ts';
-import { getString, type ParsedArguments, printResult } from '../../arguments.ts';
+import { getString, type ParsedArguments, printNote, printResult } from '../../arguments.ts';
 import { jupyterDataDirFor } from './jupyter-folder.ts';
+import {
+  installServerExtension,
+  removeServerExtension,
+  serverExtensionPlace,
+} from './server-extension.ts';
 
 const MANIFEST = new URL('../../../../package.json', import.meta.url);
 
@@ -12,7 +17,10 @@ function folderOf(given: ParsedArguments): string {
   return join(jupyterDataDirFor(getString(given, 'prefix')), 'labextensions', EXTENSION_NAME);
 }
 
-/** `nbos extension install`: writes a prebuilt extension as JupyterLab 4 and Notebook 7 load it. */
+/**
+ * `nbos extension install`: writes a prebuilt extension as JupyterLab 4 and Notebook 7 load it, and
+ * the extension for their server.
+ */
 export function installExtension(given: ParsedArguments): void {
   const { script, build } = loadNbosExtension();
   const { version, license } = JSON.parse(readFileSync(MANIFEST, 'utf8'));
@@ -34,15 +42,38 @@ export function installExtension(given: ParsedArguments): void {
   } catch (error) {
     throw unwritableError(folder, error);
   }
-  printResult(given, `${folder}: installed; reload the page of JupyterLab or Notebook`, { folder });
+  const server = addServerExtension(given);
+  printResult(given, `${folder}: installed; reload the page of JupyterLab or Notebook`, {
+    folder,
+    server,
+  });
 }
 
-/** `nbos extension uninstall`: deletes the JupyterLab extension from Jupyter's data directory. */
+/** Returns its folder, or null. The toolbar works without it, so a failure is only a warning. */
+function addServerExtension(given: ParsedArguments): string | null {
+  const place = serverExtensionPlace(getString(given, 'prefix'));
+  let why = 'Jupyter was not found';
+  try {
+    if (place !== undefined) installServerExtension(place);
+    if (place !== undefined) return place.folder;
+  } catch (error) {
+    why = (error as Error).message;
+  }
+  printNote(
+    given,
+    `warning: the server extension, which a JupyterHub or jupyter --gateway-url needs, was not installed: ${why}. Name Jupyter's environment with --prefix.`,
+  );
+  return null;
+}
+
+/** `nbos extension uninstall`: deletes the extensions of JupyterLab and of its server. */
 export function uninstallExtension(given: ParsedArguments): void {
   const folder = folderOf(given);
   if (!existsSync(folder))
     throw new NbosError('file-not-found', `${folder}: no extension is there`);
   try {
+    const server = serverExtensionPlace(getString(given, 'prefix'));
+    if (server !== undefined) removeServerExtension(server);
     rmSync(folder, { recursive: true });
   } catch (error) {
     throw unwritableError(folder, error);

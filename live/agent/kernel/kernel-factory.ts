@@ -1,4 +1,5 @@
 import type { HostPrewarmEnvironment } from '../../protocol/grants/kernel-rights-and-secrets.ts';
+import { getsOwnerVariables } from './environment/env-vars.ts';
 import { JupyterProcess, type JupyterProcessOptions, kernelDiedError } from './jupyter-process.ts';
 import { KERNEL_LIMITS } from './limits.ts';
 import { ProcessRuntime, type SharedRuntimeSettings } from './process-runtime.ts';
@@ -130,6 +131,7 @@ class PooledProcess implements PrewarmedProcess {
     const hasVariables = Object.entries(env).every(([name, value]) => meta.env[name] === value);
     return (
       hasVariables &&
+      getsOwnerVariables(meta) === getsOwnerVariables(user) &&
       (!meta.isEnvironment || meta.spec === this.#options.spec) &&
       this.#kernel?.dead === '' &&
       meta.hashSeed === hashSeed &&

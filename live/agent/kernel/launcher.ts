@@ -61,6 +61,8 @@ export interface KernelLauncher {
 
 /** A kernel's requested command, environment and user, before they are adapted to this host. */
 export interface LaunchOptions extends KernelUser {
+  /** The kernel's id. A prewarmed process has none yet. */
+  kernel?: string;
   argv: readonly string[];
   /** Environment variables of this kernel: KERNEL_* and those of its kernelspec. */
   env: Readonly<Record<string, string>>;

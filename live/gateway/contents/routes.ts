@@ -21,6 +21,7 @@ import { NotebookStore, type SaveOutcome, sha256 } from './notebook-store.ts';
 import { checkedPathSegments, isHiddenPath } from './path-resolver.ts';
 import { FileRequestQueue } from './request-queue.ts';
 import { updateSessionPathsAfterMove } from './sessions-of-moved-files.ts';
+import { type TextNotebook, type TextNotebookConverter, textNotebookAt } from './text-notebooks.ts';
 import { TrustedNotebooks } from './trust.ts';
 import { ChunkedUploadTracker } from './uploads.ts';
 import {
@@ -85,6 +86,7 @@ export interface ContentsDependencies {
   trustFile?: string | undefined;
   /** the directory that stores which version of a notebook each client has read */
   readersFolder?: string | undefined;
+  textNotebooks?: TextNotebookConverter | undefined;
 }
 
 /** One request, together with the dependencies of its handler. */
@@ -99,6 +101,7 @@ interface Asked {
   trust: TrustedNotebooks;
   notebooks: NotebookStore;
   uploads: ChunkedUploadTracker;
+  textNotebookAt(path: string): Promise<TextNotebook | undefined>;
 }
 
 /** /api/contents and /files on the workspace folder, for clients that connect directly. */
@@ -128,6 +131,7 @@ export function contentsRoutes(parts: ContentsDependencies): Route[] {
       path,
       user: user.id,
       files: await files.of(user, isWhole(context)),
+      textNotebookAt: (file: string) => textNotebookAt(parts.textNotebooks, user, file),
     };
     return (await answerOfFile(asked)) ?? handlers[method](asked);
   };
@@ -263,7 +267,8 @@ async function get(asked: Asked): Promise<Response> {
     const content = entries.map((each) => ({ ...contentsModelOf(each), ...forCopy(each) }));
     return context.json({ ...contentsModelOf(entry, as), content, format: 'json' });
   }
-  if (as === 'notebook') {
+  const asText = as === 'notebook' ? await asked.textNotebookAt(path) : undefined;
+  if (as === 'notebook' && asText === undefined) {
     const { shown, hash } = await asked.notebooks.open(asked, entry, query.data.merge !== '0');
     // After reading a notebook, JupyterLab connects to the session that has the same path. End that
     // session first if it belongs to an earlier file, or this notebook would get the wrong kernel.
@@ -271,12 +276,22 @@ async function get(asked: Asked): Promise<Response> {
     return respondWithContent(context, contentsModelOf(entry, as, wantsHash ? hash : null), shown);
   }
   const bytes = await files.read(path, limits.contentsBytes);
-  const shown = await thread.run('showFile', { bytes, format }, `Unreadable file: ${path}`);
-  return respondWithContent(
-    context,
-    contentsModelOf(entry, as, wantsHash ? await sha256(bytes) : null),
-    shown,
-  );
+  const model = contentsModelOf(entry, as, wantsHash ? await sha256(bytes) : null);
+  const failure = `Unreadable file: ${path}`;
+  if (asText === undefined)
+    return respondWithContent(
+      context,
+      model,
+      await thread.run('showFile', { bytes, format }, failure),
+    );
+  // The user controls the converter, so its result may not run scripts in the page.
+  const version = {
+    data: new Uint8Array(await asText.toNotebook(bytes)),
+    isTrusted: false,
+    reader: undefined,
+  };
+  await asked.service.checkNotebook(path, context.get('user'));
+  return respondWithContent(context, model, await thread.run('showNotebook', version, failure));
 }
 
 async function save(asked: Asked): Promise<Response> {
@@ -290,16 +305,18 @@ async function save(asked: Asked): Promise<Response> {
     return created(context, await files.makeFolder(path, mode), await files.entry(path));
   const empty = type === 'notebook' ? EMPTY_NOTEBOOK : Buffer.alloc(0);
   const isEmpty = !saved.hasContent && (await findWorkspaceEntry(files, path)) === undefined;
-  const data = isEmpty ? empty : saved.data;
-  if (data === undefined)
+  const sent = isEmpty ? empty : saved.data;
+  if (sent === undefined)
     throw new HttpError(
       400,
       type === 'notebook'
         ? 'Wrong field in JSON data: content: a notebook is an object'
         : "Must specify format of file contents as 'text' or 'base64', and content in that format",
     );
-  if (chunk != null) return saveChunk(asked, { type, mode }, chunk, data);
-  const { notebook } = saved;
+  if (chunk != null) return saveChunk(asked, { type, mode }, chunk, sent);
+  const asText = type === 'notebook' ? await asked.textNotebookAt(path) : undefined;
+  const data = (await asText?.toText(sent)) ?? sent;
+  const notebook = asText ? undefined : saved.notebook;
   const { isNew, differs }: SaveOutcome =
     notebook === undefined
       ? { isNew: await files.write(path, data, mode, replaces) }
@@ -329,7 +346,8 @@ async function saveChunk(
   return context.json(contentsModelOf(entry, 'file'), isNew ? 201 : 200, locationHeaderOf(path));
 }
 
-async function make({ context, user, path, files, service, limits }: Asked): Promise<Response> {
+async function make(asked: Asked): Promise<Response> {
+  const { context, user, path, files, service, limits } = asked;
   const { bodyBytes, folderEntries: entries, copyBytes } = limits;
   const { type, ext, copy_from: from } = await readJsonBody(context, NEW_FILE_BODY, bodyBytes);
   if (from) refuseHidden(files, 'copy', path, from);
@@ -350,14 +368,19 @@ async function make({ context, user, path, files, service, limits }: Asked): Pro
     await files.makeFolder(made);
   } else {
     const isNotebook = type === 'notebook' || ext === '.ipynb';
-    const name = isNotebook ? 'Untitled.ipynb' : `untitled${ext ?? ''}`;
+    // jupytext's launcher asks for a notebook with an extension such as `py:percent`.
+    const format = isNotebook ? (ext ?? '').replace(/^\./, '') : '';
+    const textName = `Untitled.${format.split(':')[0]}`;
+    const text = await (await asked.textNotebookAt(textName))?.toText(EMPTY_NOTEBOOK, format);
+    let name = isNotebook ? 'Untitled.ipynb' : `untitled${ext ?? ''}`;
+    if (text) name = textName;
     // A file that was deleted in a shell keeps its session, which a new namesake would join.
     const sessions = service
       .list({ id: user, admin: false })
       .map(({ id }) => service.sessionOf(id));
     const open = sessions.filter(({ id }) => id !== '').map((each) => each.path);
     made = await files.unusedName(folder, name, '', entries, open);
-    await files.write(made, isNotebook ? EMPTY_NOTEBOOK : Buffer.alloc(0));
+    await files.write(made, text ?? (isNotebook ? EMPTY_NOTEBOOK : Buffer.alloc(0)));
   }
   return created(context, true, await files.entry(made));
 }

@@ -9,6 +9,8 @@ import { countOwnStuckGpus } from '../../../core/gpus/stuck-gpus.ts';
 import { isShareable, processInContainer } from '../../../core/state/gpu.ts';
 import { decayFactor } from '../../../core/state/user-fair-share.ts';
 import type { QuotaChange, QuotaUsage, UserUsage } from '../../protocol/api/admin-types.ts';
+import { isExtensionKernelId } from '../../protocol/api/extension-kernel-id.ts';
+import { JOB_SESSION_ID } from '../../protocol/api/job-types.ts';
 import { mapQuotaKinds, QUOTA_DEFINITIONS, type QuotaKind } from '../../protocol/api/quotas.ts';
 import type { KernelMeta, LogEntry } from '../../protocol/log/entries.ts';
 import { planHistoryTrims, unnamedStatesBudget } from '../../protocol/log/undo-history.ts';
@@ -191,7 +193,7 @@ export class QuotaEnforcer {
     // The limits apply to each host, so the fullest host counts.
     const loads = this.#options.loads?.().filter(({ user }) => user === name) ?? [];
     const used: Record<QuotaKind, number> = {
-      kernels: kernels.length,
+      kernels: kernels.filter(({ meta }) => !isExtensionServer(meta)).length,
       gpus: gpuMillis / 1000,
       gpuHours: gpuMs / GPU_MS_PER_HOUR,
       stateMb: bytes / BYTES_PER_MB,
@@ -358,6 +360,11 @@ function refuse(usage: UserUsage, kind: QuotaKind, more: number): void {
   const excess = kind === 'kernels' ? ': shut one down first' : taken;
   const { name } = usage;
   throw new NbosError('quota', `${usedUp(name, kind, usage[kind])}${excess}`, hint(name, kind));
+}
+
+/** The job of a user's extension server is none of her kernels. */
+export function isExtensionServer({ kernel, sessionType }: KernelMeta): boolean {
+  return sessionType === JOB_SESSION_ID && isExtensionKernelId(kernel);
 }
 
 function usedUp(user: string, kind: QuotaKind, { used, most }: QuotaUsage): string {

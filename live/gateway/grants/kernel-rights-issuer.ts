@@ -1,4 +1,5 @@
 import { NbosError } from '../../../core/errors.ts';
+import { isExtensionKernelId } from '../../protocol/api/extension-kernel-id.ts';
 import type {
   DatasetSettings,
   GrantSettings,
@@ -72,7 +73,8 @@ export class KernelGrantIssuer {
       ...(account ? { account } : gatewayUser && { gatewayUser }),
       ...(container && { container }),
       ...(datasets.length > 0 && { datasets }),
-      ...(kernel !== undefined && { secrets: secrets.valuesOf(user) }),
+      ...(kernel !== undefined &&
+        !isExtensionKernelId(kernel) && { secrets: secrets.valuesOf(user) }),
     };
   }
 

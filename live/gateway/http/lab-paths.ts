@@ -10,6 +10,15 @@ export const LAB_PAGE_ROUTE_PATHS = ['/lab', '/doc']
   .flatMap((mode) => [mode, `${mode}/workspaces/:name`])
   .flatMap((page) => [page, `${page}/tree`, `${page}/tree/:path{.+}`]);
 
+/** Matches the path of a page of Notebook 7, and captures the kind of page. */
+export const NOTEBOOK_PAGE_PATTERN = /^\/(tree|notebooks|edit|consoles|terminals)(?:\/[!-~]*)?$/;
+
+export const NOTEBOOK_PAGE_ROUTE_PATHS = [
+  '/tree',
+  ...['tree', 'notebooks', 'edit', 'consoles'].map((page) => `/${page}/:path{.+}`),
+  '/terminals/:path',
+];
+
 /** JupyterHub's links to the visitor's own server begin with this. */
 export const HUB_LINK_PREFIX = '/hub/user-redirect';
 
@@ -24,7 +33,7 @@ export function pageAfterLogin(target: string): string {
   if (!URL.canParse(target, 'http://gateway')) return '';
   const { pathname, searchParams } = new URL(target, 'http://gateway');
   const path = routingPath(pathname);
-  if (LAB_PAGE_PATTERN.test(path)) return path;
+  if (LAB_PAGE_PATTERN.test(path) || NOTEBOOK_PAGE_PATTERN.test(path)) return path;
   if (path === '/' && dashboardQueryString(searchParams) !== '')
     return `/${dashboardQueryString(searchParams)}`;
   // For an app's ticket request, return to the app's address, which restarts the app's sign-in.

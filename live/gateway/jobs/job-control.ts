@@ -125,7 +125,7 @@ export class JobControl {
    * @throws NbosError request-invalid, quota, account-refused, file-unwritable
    */
   async submit(
-    request: JobRequest & Pick<JobRecord, 'labName' | 'isTool'>,
+    request: JobRequest & Pick<JobRecord, 'labName' | 'isTool' | 'extensionServer'>,
     user: User,
     clientFolder = '',
   ): Promise<JobRunner> {
@@ -164,7 +164,7 @@ export class JobControl {
       ...(gpuType && { gpuType }),
       ...(jobSharesGpu(controlPlane, request, gpus) && { sharesGpu: true }),
       cwd: folder.cwd,
-      kernel: newKernelId(id),
+      kernel: newKernelId({ ...fields, id }),
       isSent: false,
       restarts: 0,
       host: '',
@@ -179,7 +179,7 @@ export class JobControl {
     // JupyterLab names a terminal's directory relative to the workspace.
     const isAsAsked =
       group === 'terminals' ? folder.notice === undefined : folder.cwd === request.cwd;
-    if (!isAsAsked) job.note(`the working directory is ${folder.cwd}`);
+    if (!isAsAsked && group !== 'extensions') job.note(`the working directory is ${folder.cwd}`);
     else if (clientFolder !== '' && clientFolder !== folderId)
       job.note(
         `this job works in the server's ${folder.cwd}. ${notebookCopyAdvice('your folder')}`,

@@ -1,4 +1,4 @@
-import { readFileSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { helperFolder } from '../../helper/helper-folder.ts';
@@ -15,8 +15,16 @@ import type { JobRecord } from './job-record.ts';
  */
 const CODE = "exec(get_ipython().kernel.get_parent()['metadata']['nbos_job'], {})";
 
-function program(name: string): string {
-  return readFileSync(join(helperFolder(), 'job', name), 'utf8');
+function program(name: string, folder = 'job'): string {
+  return readFileSync(join(helperFolder(), folder, name), 'utf8');
+}
+
+function extensionServerOf({ extensionServer, user }: JobRecord): object | null {
+  if (extensionServer === undefined) return null;
+  const folder = 'extension_server';
+  const names = readdirSync(join(helperFolder(), folder)).filter((name) => name.endsWith('.py'));
+  const sources = Object.fromEntries(names.map((name) => [name, program(name, folder)]));
+  return { sources, settings: { ...extensionServer, user: user.id } };
 }
 
 /** The job's execute_request. Its msg_id is fixed, so a kernel never runs it twice. */
@@ -40,6 +48,7 @@ export function jobExecuteRequest(record: JobRecord): JupyterMessage {
     notebookProgram,
     toolProgram: record.isTool ? program('tool.py') : '',
     shellProgram: isInteractive && terminal ? program('shell.py') : '',
+    extensionServer: extensionServerOf(record),
     memoryProgram: program('memory.py'),
   });
   const call = `import IPython, json\nrun(IPython.get_ipython(), json.loads(${JSON.stringify(job)}))`;

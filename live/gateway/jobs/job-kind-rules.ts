@@ -10,7 +10,7 @@ interface Rules {
    */
   readonly isInteractive: boolean;
   /** Open and finished jobs are counted for each group, so that none crowds another out. */
-  readonly group: 'jobs' | 'terminals' | 'tools';
+  readonly group: 'jobs' | 'terminals' | 'tools' | 'extensions';
   /** The role is available even if the site has disabled jobs. */
   readonly isAlwaysOffered: boolean;
   /** A browser can reconnect to the job, so the job times out only at an idle prompt. */
@@ -43,6 +43,7 @@ const RULES: Record<JobRole, Rules> = {
   batch: BATCH,
   shell: { ...BATCH, isInteractive: true },
   tool: { ...BATCH, isInteractive: true, group: 'tools', isAlwaysOffered: true },
+  extensions: { ...BATCH, isInteractive: true, group: 'extensions', isAlwaysOffered: true },
   terminal: {
     isInteractive: true,
     group: 'terminals',
@@ -74,9 +75,13 @@ const SHARING_TERMINAL: Rules = {
   greeting: 'this terminal shares a GPU. Programs in tmux or nohup go on after exit.',
 };
 
-export type JobRoleFields = Pick<JobRecord, 'kind' | 'gpus' | 'labName' | 'isTool' | 'sharesGpu'>;
+export type JobRoleFields = Pick<
+  JobRecord,
+  'kind' | 'gpus' | 'labName' | 'isTool' | 'extensionServer' | 'sharesGpu'
+>;
 
-export function roleOf({ kind, gpus, labName, isTool }: JobRoleFields): JobRole {
+export function roleOf({ kind, gpus, labName, isTool, extensionServer }: JobRoleFields): JobRole {
+  if (extensionServer) return 'extensions';
   if (isTool) return 'tool';
   if (kind !== 'shell') return 'batch';
   if (labName === undefined) return 'shell';

@@ -1,5 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import { z } from 'zod';
+import { toExtensionKernelId } from '../../protocol/api/extension-kernel-id.ts';
 import {
   JOB_END_CAUSES,
   JOB_ID_PATTERN,
@@ -95,6 +96,20 @@ export const JOB_REQUEST_SCHEMA = FIELDS.extend({
 /** A user's validated request to run a command, a notebook or a shell as a job. */
 export type JobRequest = z.infer<typeof JOB_REQUEST_SCHEMA>;
 
+/** What the job of an extension server passes to `live/helper/extension_server/main.py`. */
+const EXTENSION_SERVER = z.object({
+  python: z.string(),
+  /** the server extensions to load, and those never to load */
+  modules: z.array(z.string()),
+  leftOut: z.array(z.string()),
+  baseUrl: z.string(),
+  /** the directory to which the paths of the contents API are relative */
+  root: z.string(),
+  /** the directory in which language servers keep their copies of notebooks */
+  virtualDocuments: z.string(),
+});
+export type ExtensionServerSettings = z.infer<typeof EXTENSION_SERVER>;
+
 const RECORD = z.object({
   ...FIELDS.shape,
   gpus: z.number(),
@@ -112,6 +127,8 @@ const RECORD = z.object({
   isHungUp: z.literal(true).optional(),
   /** the gateway runs the job for a request, such as a notebook's export */
   isTool: z.literal(true).optional(),
+  /** the job runs its user's Jupyter Server extensions */
+  extensionServer: EXTENSION_SERVER.optional(),
   /** the job shares its GPU like a cell */
   sharesGpu: z.literal(true).optional(),
   closedFor: z.enum(SHELL_CLOSE_REASONS).optional(),
@@ -149,12 +166,16 @@ export const STORED_JOBS_SCHEMA = z.object({ v: z.literal(1), jobs: z.array(STOR
 export type StoredJobs = z.infer<typeof STORED_JOBS_SCHEMA>;
 
 /** A new kernel id that begins with the job's id, so that kernel commands accept the job's id. */
-export function newKernelId(job: string): string {
-  return job + randomUUID().slice(job.length);
+export function newKernelId({
+  id,
+  extensionServer,
+}: Pick<JobRecord, 'id' | 'extensionServer'>): string {
+  const uuid = id + randomUUID().slice(id.length);
+  return extensionServer ? toExtensionKernelId(uuid) : uuid;
 }
 
 /** An attempt that has not begun ends with its gateway, so the job gets a new kernel. */
 export function restoreJobRecord({ isUnfinished, ...record }: StoredJob): JobRecord {
   if (isUnfinished) record.end = undefined;
-  return record.isSent || record.end ? record : { ...record, kernel: newKernelId(record.id) };
+  return record.isSent || record.end ? record : { ...record, kernel: newKernelId(record) };
 }

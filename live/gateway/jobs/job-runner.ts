@@ -168,6 +168,15 @@ export class JobRunner {
     return holder !== undefined && holder.host !== -1;
   }
 
+  get isInContainer(): boolean {
+    return this.#parts.controlPlane.hosts.get(this.record.host)?.hello?.hasContainers === true;
+  }
+
+  get isOnDrainingHost(): boolean {
+    const { drains } = this.#parts.controlPlane;
+    return drains.has(this.record.host) || drains.isLeaving(this.record.host);
+  }
+
   status(): JobStatus {
     const { record, state } = this;
     const { id, kind, command, cwd, gpus, background, retries, restarts, kernel, host } = record;
@@ -256,7 +265,7 @@ export class JobRunner {
     const given = {
       now: Date.now(),
       killMs: controlPlane.limits.jobKillMs,
-      newKernelId,
+      newKernelId: () => newKernelId(this.record),
       intervened,
     };
     const hadEnded = this.record.end !== undefined;
@@ -403,12 +412,11 @@ export class JobRunner {
   #orderStart(): void {
     const { controlPlane, variables } = this.#parts;
     const opened = variables.open(this.record);
-    const host = controlPlane.hosts.get(this.record.host);
-    const machine = machineSpecOf(host);
+    const machine = machineSpecOf(controlPlane.hosts.get(this.record.host));
     if (opened === undefined || machine === undefined) return;
     const { env, shellEnv } = opened;
     for (const [name, value] of Object.entries(shellEnv))
-      if (host?.hello?.hasContainers && isLoopbackProxy(name, value)) delete shellEnv[name];
+      if (this.isInContainer && isLoopbackProxy(name, value)) delete shellEnv[name];
     const { cpus, memoryMb } = jobResourcesOn(machine, this.record);
     const threads = this.record.cpus && Math.ceil(cpus);
     this.#control({ start: { env, shellEnv, threads, memoryMb, hostMb: machine.memoryMb } });
@@ -456,9 +464,8 @@ export class JobRunner {
 
   #checkAttendance(): void {
     const { record } = this;
-    const { limits, drains } = this.#parts.controlPlane;
-    const isDraining = drains.has(record.host) || drains.isLeaving(record.host);
-    const verdict = this.#attendance.verdict(record, limits.jobClientMs, isDraining);
+    const { limits } = this.#parts.controlPlane;
+    const verdict = this.#attendance.verdict(record, limits.jobClientMs, this.isOnDrainingHost);
     if (verdict === undefined) return;
     if (verdict !== 'client-gone') this.step({ kind: 'cancelled', closedFor: verdict });
     else if (record.terminal !== undefined) {

@@ -34,6 +34,8 @@ export function expiredJobs(
     if (ageMs > limits.jobDays * DAY_MS || bytes >= limits.userJobLogsMb * 1e6) return true;
     if (group === 'terminals' && record.end!.at < terminalsKeptBefore) return false;
     if (group === 'jobs' && max > 0) return jobs >= max;
+    // The log of an extension server says why it has failed.
+    if (group === 'extensions' && record.cancelledAt === undefined) return jobs >= 1;
     return jobs >= max || ageMs > Math.max(LAST_OUTPUT_MS, record.closedFor ? unseenMs : 0);
   });
 }

@@ -140,6 +140,7 @@ export class JobSchedulingPass {
       earlier.gpus !== gpus || (machine.phase.kind === 'queued' && !machine.failures);
     if (ahead.length >= (booksWhileWaiting ? 1 : limits.jobsInLine) || ahead.some(isInTheWay))
       return { cause: 'earlier-jobs' };
+    if (record.extensionServer) return undefined;
     const usage = quotas.usageOf(user.id);
     const isUnderWay = (job: JobRunner): boolean =>
       job.machine.phase.kind !== 'queued' && !jobRoleRulesOf(job.record).isInteractive;

@@ -18,6 +18,7 @@ import signal
 import struct
 import subprocess
 import sys
+import tempfile
 import termios
 import threading
 import time
@@ -116,6 +117,7 @@ class Command:
         self.received = 0
         self.has_input_ended = not job['stdin']
         self.woken, self.waker = os.pipe()
+        self.cleanup = contextlib.ExitStack()
 
     def publish(self, name: str, data: bytes, **metadata: object) -> None:
         """Outputs are numbered, so that a restarted gateway logs each of them once."""
@@ -151,6 +153,10 @@ class Command:
             self.streams = {out: 'stdout', err: 'stderr'}
         os.set_blocking(self.stdin, False)
         words = words_of(self.job)
+        if server := self.job['extensionServer']:
+            # TMPDIR may be too long for the path of a socket.
+            folder = self.cleanup.enter_context(tempfile.TemporaryDirectory('', 'nbos-', '/tmp'))
+            words = load(server['sources']['prepare.py'])['command_for'](server, folder)
         env = environment_of(self.job, self.order)
         if self.shell and self.job['isLogin']:
             words = self.shell.log_in(shutil.which(words[0]) or words[0], env)
@@ -330,7 +336,8 @@ def run(shell: Any, job: dict) -> None:
     command = Command(shell.kernel, job)
     signal.signal(signal.SIGINT, lambda number, _: command.stop(number))
     shell.kernel.control_handlers['nbos_job_request'] = command.handle_control
-    result = result_of(command)
+    with command.cleanup:
+        result = result_of(command)
     # A host with a full disk cannot store the reply, but still passes outputs on.
     if result.get('hasBegun', True):
         command.publish('stdout', b'', nbos_job_result={**result, 'outputs': command.sent})

@@ -1,6 +1,7 @@
 import { notebookStateText } from '../../../core/status/state-labels.ts';
 import { lossesAndCaveats, withoutLeftovers } from '../log/reasons-to-keep-process.ts';
 import type { KernelStatus, SystemStatus } from './admin-types.ts';
+import { isExtensionKernelId } from './extension-kernel-id.ts';
 import type { SavingState } from './saving-status.ts';
 
 /** What a restart of the agent would mean for a kernel whose process is in that state. */
@@ -76,6 +77,8 @@ export function quorumLossRisk(
 }
 
 function nameOf({ id, job, path, user }: KernelStatus): string {
+  // The name of an extension server's job lists the programs that it runs.
+  if (job !== undefined && isExtensionKernelId(id)) return `${path} of ${user}`;
   const name = job === undefined ? `kernel ${id.slice(0, 8)} ${path}`.trim() : `job ${job}`;
   return `${name} of ${user}`;
 }

@@ -38,9 +38,9 @@ export type JobEndCause = (typeof JOB_END_CAUSES)[number];
 
 /**
  * `shell` is `nbos shell`, and the terminals are JupyterLab's. A `tool` job serves a browser's
- * request, such as a notebook export.
+ * request, such as a notebook export. `extensions` runs a user's Jupyter Server extensions.
  */
-export type JobRole = 'batch' | 'shell' | 'terminal' | 'gpu-terminal' | 'tool';
+export type JobRole = 'batch' | 'shell' | 'terminal' | 'gpu-terminal' | 'tool' | 'extensions';
 
 /** Why the site closes a shell that stands at its prompt. */
 export const SHELL_CLOSE_REASONS = ['idleness', 'drain'] as const;

@@ -23,3 +23,9 @@ export const PORT_FORWARD_TIMEOUT_MS = 20_000;
 
 /** A connection to this port yields the kernel's listening ports as JSON; see `port_bridge.py`. */
 export const LIST_PORTS_PSEUDO_PORT = 0;
+
+/**
+ * These numbers stand for the Unix sockets of an extension server, whose files are named
+ * `nbos-NUMBER`. No client can ask for them, because they are not valid ports.
+ */
+export const EXTENSION_SERVER_PSEUDO_PORTS = { http: 65_536, link: 65_537 } as const;

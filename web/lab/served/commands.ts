@@ -10,47 +10,37 @@ import type {
 } from '../jupyterlab-types.ts';
 import { addAppsButton } from './apps.tsx';
 import { watchGatewayConnection } from './connection-watch.ts';
-import { addJobsPanel } from './jobs-panel.tsx';
-import { submitJobWithDialog } from './submit-job.ts';
+import { addExtensionNotices } from './extension-notices.ts';
+import { addJobCommands } from './job-commands.ts';
 import { showTrash } from './trash.tsx';
-
-const RUNNABLE = /\.(ipynb|py|sh)$/;
 
 /** Adds what only works where the gateway itself serves JupyterLab: jobs, GPU terminals, the trash. */
 export function addGatewayLabCommands(
   lab: LabModules,
   app: Application,
   browser: FileBrowser,
-  launcher: Launcher,
   menu: MainMenu,
+  launcher: Launcher | undefined,
 ): void {
   const base = lab.PageConfig.getOption('baseUrl');
-  startAtHome(lab, browser).catch(console.warn);
+  // Notebook 7 has no launcher, and the gateway chooses the folder that it shows.
+  if (launcher) startAtHome(lab, browser).catch(console.warn);
   watchGatewayConnection(lab, app, base);
   addAppsButton(lab, app, base);
-  const showJob = addJobsPanel(lab, app, base);
+  addJobCommands(lab, app, browser, lab.PageConfig.getOption('nbosUser'));
+  if (lab.PageConfig.getOption('nbosHasExtensionServer') === 'true')
+    addExtensionNotices(lab, app, base);
   const add = (id: string, label: string, act: () => Promise<unknown>, more = {}): string => {
     const execute = () => act().catch(({ message }) => lab.showErrorMessage(label, message));
     app.commands.addCommand(`notebookos:${id}`, { label, execute, ...more });
     return `notebookos:${id}`;
   };
   const selected = (): string => [...browser.selectedItems()][0]?.path ?? '';
-  const runJob = async (): Promise<void> => {
-    const job = await submitJobWithDialog(lab, app, base, selected());
-    if (job !== undefined) showJob(job.id);
-  };
   const openTerminal = async () => {
     const wanted = { cwd: browser.model.path, gpus: 1 };
     const { name } = await requestGateway<{ name: string }>(`${base}api/terminals`, 'POST', wanted);
     return app.commands.execute('terminal:open', { name });
   };
-  app.contextMenu.addItem({
-    command: add('run-job', 'Run as a job…', runJob, {
-      isVisible: () => RUNNABLE.test(selected()),
-    }),
-    selector: '.jp-DirListing-item[data-isdir="false"]',
-    rank: 2,
-  });
   app.contextMenu.addItem({
     command: add('trash', 'Show the trash…', () => showTrash(lab, browser, base)),
     selector: '.jp-DirListing-content',
@@ -62,7 +52,7 @@ export function addGatewayLabCommands(
     rank: 9,
   });
   const caption = 'Its programs can use one GPU';
-  launcher.add({
+  launcher?.add({
     command: add('gpu-terminal', 'Terminal with a GPU', openTerminal, {
       icon: lab.terminalIcon,
       caption,

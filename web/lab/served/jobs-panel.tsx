@@ -8,12 +8,12 @@ export function addJobsPanel(
   lab: LabModules,
   app: Application,
   base: string,
+  user: string,
 ): (id: string) => void {
   const panel = new lab.Widget();
   const opened = signal('');
   panel.id = 'nbos-jobs';
   panel.title.label = panel.title.caption = 'Jobs';
-  const user = lab.PageConfig.getOption('nbosUser');
   render(
     <JobList base={base} user={user} opened={opened} isShown={() => panel.isVisible} />,
     panel.node,

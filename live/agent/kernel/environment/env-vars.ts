@@ -1,4 +1,5 @@
 import { delimiter, join, resolve, sep } from 'node:path';
+import { isExtensionKernelId } from '../../../protocol/api/extension-kernel-id.ts';
 import {
   type Dataset,
   RESERVED_VARIABLES,
@@ -251,9 +252,17 @@ export function ownerEnvVarNames(outer: Variables, isContained: boolean): string
 /** The names that a user's kernels get besides the usual ones: see `ownerEnvVarNames`. */
 export function extraVariableNamesFor(
   { named = [], own = [] }: { named?: readonly string[]; own?: readonly string[] },
-  { userId }: KernelUser,
+  options: KernelUser & { kernel?: string },
 ): readonly string[] {
-  return userId === DEFAULT_KERNEL_USER.userId ? [...named, ...own] : named;
+  return getsOwnerVariables(options) ? [...named, ...own] : named;
+}
+
+/** The owner's shell may hold her tokens, which the code of her students must not get. */
+export function getsOwnerVariables({
+  userId,
+  kernel = '',
+}: KernelUser & { kernel?: string }): boolean {
+  return userId === DEFAULT_KERNEL_USER.userId && !isExtensionKernelId(kernel);
 }
 
 /** Names of variables that kernels would inherit if they held no password. */

@@ -66,6 +66,7 @@ import type {
 import { KERNEL_ID_PATTERN } from '../kernels/service-interface.ts';
 import { guessedFolderText } from '../kernels/working-directory.ts';
 import type { QuotaEnforcer } from '../quotas.ts';
+import { isExtensionServer } from '../quotas.ts';
 import type { ArchivedKernels } from './archived-kernels.ts';
 import type { LifecycleRunner } from './lifecycle-runner.ts';
 import type { KernelMessageRouter } from './message-router.ts';
@@ -267,7 +268,7 @@ export class KernelControl implements KernelService {
     },
   ): Promise<LiveKernel> {
     const { table, loop, log, quotas, allowance } = this.#options;
-    quotas.admit(wanted);
+    if (!isExtensionServer(wanted)) quotas.admit(wanted);
     // A job was checked when it was submitted, and waits if its hosts are away now.
     if (!request.isJob) allowance.admitKernel(wanted);
     this.#options.provisioning.useSpareWith(wanted.gpuType);

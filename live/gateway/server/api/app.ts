@@ -40,6 +40,8 @@ import { workloadRoutes } from '../../workloads/routes.ts';
 import type { WorkloadControl } from '../../workloads/workloads.ts';
 import type { AppServer } from '../app-proxy/app-server.ts';
 import { appRoutes } from '../app-proxy/routes.ts';
+import type { ExtensionServers } from '../extensions/extension-servers.ts';
+import type { ExtensionProxy } from '../extensions/proxy.ts';
 import { exportRoutes } from '../lab/export.ts';
 import { hubLinkRoutes } from '../lab/hub-links.ts';
 import { nbgitpullerRoutes } from '../lab/nbgitpuller.ts';
@@ -76,6 +78,8 @@ export interface HttpAppDependencies extends ContentsDependencies {
   jobs?: JobControl | undefined;
   lab?: ServedJupyterLab | undefined;
   apps: AppServer;
+  extensions?: ExtensionServers | undefined;
+  extensionProxy?: ExtensionProxy | undefined;
   service: KernelService;
   admin: AdminService;
   users: UserTokenStore;
@@ -119,6 +123,11 @@ export function httpApp(parts: HttpAppDependencies): App {
   );
   guard(app, parts);
   register(app, authenticatedRoutes(parts));
+  app.all('*', async (context, next) =>
+    (await parts.extensionProxy?.takes(context.req.path))
+      ? parts.extensionProxy!.answer(context)
+      : next(),
+  );
   app.notFound((context) =>
     answerRefusal(
       context as ApiContext,
@@ -159,6 +168,7 @@ export function authenticatedRoutes(parts: HttpAppDependencies): Route[] {
     ...sessionRoutes({ ...parts, takesWork: () => takesWork(parts.admin) }),
     ...contentsRoutes(parts),
     ...appRoutes(parts.apps, parts.jobs),
+    ...(parts.extensionProxy?.routes() ?? []),
     ...adminRoutes(parts),
     ...tokenRoutes(parts),
     ...secretRoutes(parts.secrets, parts.limits),

@@ -25,6 +25,9 @@ import type { WorkspaceSettings } from '../../users/folders.ts';
 import type { UserTokenStore } from '../../users/user-tokens.ts';
 import type { WorkloadControl } from '../../workloads/workloads.ts';
 import { AppServer } from '../app-proxy/app-server.ts';
+import { ExtensionServers } from '../extensions/extension-servers.ts';
+import { ExtensionProxy, relayToExtensionPage } from '../extensions/proxy.ts';
+import { jupytextConverter } from '../extensions/text-notebooks.ts';
 import { LabNonKernelSockets } from '../lab/non-kernel-sockets.ts';
 import type { OpenIdSettings } from '../openid/client.ts';
 import { OpenIdSignIn } from '../openid/sign-in.ts';
@@ -135,16 +138,34 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
     checkHost: isLoopback(host) && !behindProxy,
     whenReady: () => whenReady(admin, limits.readyWaitMs),
   };
+  const { jobs, lab } = options;
+  const files = options.files ?? new UserFileAccess(options.workspace, (name) => users.has(name));
+  const labSockets = jobs && new LabNonKernelSockets(jobs, limits.pingMs, log);
+  const extensions =
+    jobs &&
+    lab &&
+    new ExtensionServers({
+      ...options,
+      jobs,
+      lab,
+      files,
+      limits,
+      prefix: `${basePath}/jupyter`,
+      usersWithPages: () => labSockets!.users(),
+    });
   const apps: AppServer = new AppServer({
     ...options,
+    extensionPages: extensions && {
+      prefix: extensions.prefix,
+      relay: (user, request) => relayToExtensionPage(extensions, user, request),
+    },
     admission,
     gatewayPort: () => (server.address() as AddressInfo).port,
     newServer: (listener) => newServer(options, limits, listener),
   });
-  const labSockets = options.jobs && new LabNonKernelSockets(options.jobs, limits.pingMs, log);
-  const channels = new KernelChannelsEndpoint({ ...shared, publicUrl, labSockets });
+  const extensionProxy = extensions && new ExtensionProxy(extensions, apps);
+  const channels = new KernelChannelsEndpoint({ ...shared, publicUrl, labSockets, extensionProxy });
   const streams = new JournalStreams(() => admin.parts, limits);
-  const files = options.files ?? new UserFileAccess(options.workspace, (name) => users.has(name));
   const dropBrowsers = (user: string): void => {
     channels.connections.dropBrowsers(user);
     streams.drop(user);
@@ -163,6 +184,9 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
     registry: options.metrics,
     files,
     apps,
+    extensions,
+    extensionProxy,
+    textNotebooks: extensions && jupytextConverter(extensions, limits.contentsBytes),
     signIn: settings && new OpenIdSignIn({ settings, users, accounts, admission, limits }),
     dropUser,
     dropBrowsers,
@@ -184,6 +208,7 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
     await apps.start();
   } catch (error) {
     apps.close();
+    extensions?.disconnect();
     server.close();
     await channels.close(0);
     throw error;
@@ -220,6 +245,7 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
       clearInterval(accountTimer);
       streams.drop();
       apps.close();
+      extensions?.disconnect();
       return close(server, channels, graceful ? limits.closeMs : 0);
     },
   };

@@ -1,4 +1,4 @@
-import { type IncomingMessage, type RequestListener, type Server, ServerResponse } from 'node:http';
+import type { IncomingMessage, RequestListener, Server, ServerResponse } from 'node:http';
 import type { AddressInfo, Socket } from 'node:net';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../../core/errors.ts';
@@ -11,6 +11,7 @@ import {
   pageHtml,
 } from '../../http/plain-page.ts';
 import { HttpError, toHttpError, unavailableError } from '../../http/responses.ts';
+import type { User } from '../../users/known-users.ts';
 import type { AuthResult, UserTokenStore } from '../../users/user-tokens.ts';
 import {
   appAndGatewayUrlsFor,
@@ -21,12 +22,12 @@ import {
 } from './addresses.ts';
 import { AppSessions } from './app-sessions.ts';
 import { type AppSignInDependencies, authorizeAppRequest } from './app-sign-in.ts';
-import { relayToApp } from './relay.ts';
+import { parseProxyTarget } from './proxy-target.ts';
+import { type Exchange, type ProxiedRequest, relayToApp, upgradeExchange } from './relay.ts';
 import { UserPortHttpAgent, type UserPortsDependencies } from './user-port-http-agent.ts';
 
 const MAX_EXCHANGES_PER_USER = 512;
 const EXPIRY_CHECK_MS = 10_000;
-const KEEP_ALIVE_MS = 60_000;
 const OWN_HEADERS = {
   'content-type': 'text/plain; charset=utf-8',
   'x-content-type-options': 'nosniff',
@@ -40,7 +41,11 @@ const PAGE_HEADERS = {
 export interface AppServerDependencies
   extends WebAppServerSettings,
     UserPortsDependencies,
-    Omit<AppSignInDependencies, 'visits'> {
+    Omit<AppSignInDependencies, 'visits' | 'extensionPrefix'> {
+  /** serves the pages of users' extension servers, below `prefix` */
+  extensionPages?:
+    | { prefix: string; relay(user: User, request: ProxiedRequest): Promise<unknown> }
+    | undefined;
   users: UserTokenStore;
   log: Logger;
   gatewayPort(): number;
@@ -68,26 +73,12 @@ export class AppServer {
     this.#parts = parts;
     this.ports = new UserPortHttpAgent(parts);
     this.visits = new AppSessions(parts.users);
-    this.server = parts.newServer((request, response) => this.#answer(request, response, false));
+    this.server = parts.newServer((request, response) =>
+      this.#answer({ request, response, isUpgrade: false }),
+    );
     this.server.on('upgrade', (request: IncomingMessage, socket: Socket, head: Buffer) => {
-      socket
-        .on('error', () => socket.destroy())
-        .setKeepAlive(true, KEEP_ALIVE_MS)
-        .unshift(head);
-      const response = new ServerResponse(request);
-      response.shouldKeepAlive = false;
-      try {
-        response.assignSocket(socket);
-      } catch {
-        // The answer to an earlier request on this connection is still being sent.
-        return void socket.destroy();
-      }
-      socket.on('drain', () => response.emit('drain'));
-      this.#answer(
-        request,
-        response.on('finish', () => socket.destroySoon()),
-        true,
-      );
+      const exchange = upgradeExchange(request, socket, head);
+      if (exchange) this.#answer(exchange);
     });
     const expire = (): void => this.#cut(({ endsAt }) => endsAt <= Date.now());
     this.#timer = new PeriodicTimer(EXPIRY_CHECK_MS, expire).unref();
@@ -152,32 +143,55 @@ export class AppServer {
     for (const [response, pass] of this.#open) if (isOver(pass)) response.destroy();
   }
 
-  #answer(request: IncomingMessage, response: ServerResponse, isUpgrade: boolean): void {
-    this.#serve(request, response, isUpgrade)
-      .catch(async (error) => {
-        if (response.headersSent) throw error;
-        const refusal = toHttpError(error, this.#parts.log);
-        const { status, message, headers } = refusal;
-        const site =
-          isTopLevelPageRequest(request) &&
-          (await this.addressesFor(request).catch(() => undefined));
-        const page =
-          site &&
-          (await pageHtml('This app did not open', errorPageContent(refusal, site.gateway)));
-        response.writeHead(status, { ...OWN_HEADERS, ...(page && PAGE_HEADERS), ...headers });
-        response.end(`${page || message}\n`);
-      })
-      .catch(() => response.destroy());
+  /** Whether `path` is the address of an app, or of a page of an extension server. */
+  serves(path: string): boolean {
+    return parseProxyTarget(path, this.#parts.extensionPages?.prefix) !== undefined;
   }
 
-  async #serve(
-    request: IncomingMessage,
-    response: ServerResponse,
-    isUpgrade: boolean,
-  ): Promise<void> {
+  /**
+   * Runs `relay` for a user's request, which is cut off when her login ends.
+   * @throws HttpError 400, 429
+   */
+  async whileOpen(pass: AuthResult, exchange: Exchange, relay: () => Promise<unknown>) {
+    const { request, response, isUpgrade } = exchange;
+    if (isUpgrade && request.headers.upgrade?.toLowerCase() !== 'websocket')
+      throw new HttpError(400, 'A connection can only be upgraded to a WebSocket');
+    if (this.users().filter((id) => id === pass.user.id).length >= MAX_EXCHANGES_PER_USER)
+      throw new HttpError(429, 'Your apps have too many open requests');
+    this.#open.set(response, pass);
+    try {
+      await relay();
+    } finally {
+      this.#open.delete(response);
+    }
+  }
+
+  /** Answers with an error, or closes the connection if it is too late for that. */
+  refuse({ request, response }: Exchange, error: unknown): void {
+    const send = async (): Promise<void> => {
+      if (response.headersSent) throw error;
+      const refusal = toHttpError(error, this.#parts.log);
+      const { status, message, headers } = refusal;
+      const site =
+        isTopLevelPageRequest(request) && (await this.addressesFor(request).catch(() => undefined));
+      const page =
+        site && (await pageHtml('This app did not open', errorPageContent(refusal, site.gateway)));
+      response.writeHead(status, { ...OWN_HEADERS, ...(page && PAGE_HEADERS), ...headers });
+      response.end(`${page || message}\n`);
+    };
+    send().catch(() => response.destroy());
+  }
+
+  #answer(exchange: Exchange): void {
+    this.#serve(exchange).catch((error: unknown) => this.refuse(exchange, error));
+  }
+
+  async #serve(exchange: Exchange): Promise<void> {
+    const { request, response } = exchange;
+    const { extensionPages } = this.#parts;
     const addresses = await this.addressesFor(request);
     const admitted = await authorizeAppRequest(
-      { ...this.#parts, visits: this.visits },
+      { ...this.#parts, visits: this.visits, extensionPrefix: extensionPages?.prefix },
       request,
       addresses,
     );
@@ -187,17 +201,11 @@ export class AppServer {
       return;
     }
     const { pass, target } = admitted;
-    const user = pass.user.id;
-    if (isUpgrade && request.headers.upgrade?.toLowerCase() !== 'websocket')
-      throw new HttpError(400, 'A connection can only be upgraded to a WebSocket');
-    if (this.users().filter((id) => id === user).length >= MAX_EXCHANGES_PER_USER)
-      throw new HttpError(429, 'Your apps have too many open requests');
-    if (request.socket.destroyed) return;
-    this.#open.set(response, pass);
-    try {
-      await relayToApp(this.ports, { ...addresses, user, target, request, response, isUpgrade });
-    } finally {
-      this.#open.delete(response);
-    }
+    const proxied = { ...addresses, ...exchange, user: pass.user.id, target };
+    await this.whileOpen(pass, exchange, () =>
+      target.prefix === extensionPages?.prefix
+        ? extensionPages.relay(pass.user, proxied)
+        : relayToApp(this.ports, proxied),
+    );
   }
 }

@@ -26,6 +26,8 @@ type Redirect = { location: string; cookies?: string[] };
 
 export interface AppSignInDependencies {
   visits: AppSessions;
+  /** see `parseProxyTarget` */
+  extensionPrefix?: string | undefined;
   admission: Pick<RequestAuthenticator, 'admitToken' | 'hasOwnToken'>;
   accounts?: { refuseDisabled(user: string): Promise<void> } | undefined;
 }
@@ -35,7 +37,7 @@ export interface AppSignInDependencies {
  * @throws HttpError 403, 404, 421, 429
  */
 export async function authorizeAppRequest(
-  { visits, admission, accounts }: AppSignInDependencies,
+  { visits, admission, accounts, extensionPrefix }: AppSignInDependencies,
   request: IncomingMessage,
   addresses: Addresses,
 ): Promise<Redirect | { pass: AuthResult; target: ProxyTarget }> {
@@ -46,7 +48,7 @@ export async function authorizeAppRequest(
   if (path.startsWith(`${SIGN_IN_BEGIN_PATH}?`)) return begin(addresses, query.get('path') ?? '');
   if (path.startsWith(`${SIGN_IN_FINISH_PATH}?`))
     return enter(visits, request, origin, query.get('ticket') ?? '');
-  const target = parseProxyTarget(path);
+  const target = parseProxyTarget(path, extensionPrefix);
   if (target === undefined) return belowReferrer(request, origin);
   if (!target.rest.startsWith('/')) return { location: `${target.prefix}/${target.rest}` };
   // A script can add a cookie of the same name.

@@ -3,11 +3,23 @@ import type {
   PortForwardAnswer,
   PortForwardOperation,
 } from '../../../protocol/wire/port-forward.ts';
+import type { AdminService } from '../../admin.ts';
 
 /** An open connection at a kernel's host, and the function that sends its steps there. */
 export interface OpenPortConnection {
   connection: string;
   forward(step: PortForwardOperation): Promise<PortForwardAnswer>;
+}
+
+export async function openKernelPort(
+  admin: Pick<AdminService, 'forward'>,
+  kernel: string,
+  owner: string,
+  port: number,
+): Promise<OpenPortConnection> {
+  const forward: OpenPortConnection['forward'] = (step) =>
+    admin.forward(kernel, { id: owner, admin: false }, step);
+  return { forward, connection: (await forward({ step: 'open', port })).connection! };
 }
 
 type Done = (error?: Error | null) => void;

@@ -1,3 +1,5 @@
+import { EXTENSION_SERVER_PSEUDO_PORTS } from '../../../protocol/wire/port-forward.ts';
+
 const PATH = /^(\/proxy\/([1-9]\d{0,4})(?:-(\w{8}))?)([/?][!-~]*)?$/;
 const MAX_PORT = 65_535;
 
@@ -11,7 +13,12 @@ export interface ProxyTarget {
   rest: string;
 }
 
-export function parseProxyTarget(path: string): ProxyTarget | undefined {
+/** Paths below `extensionPrefix` are those of the user's extension server. */
+export function parseProxyTarget(path: string, extensionPrefix?: string): ProxyTarget | undefined {
+  if (extensionPrefix !== undefined && path.startsWith(`${extensionPrefix}/`)) {
+    const rest = path.slice(extensionPrefix.length);
+    return { prefix: extensionPrefix, port: EXTENSION_SERVER_PSEUDO_PORTS.http, kernel: '', rest };
+  }
   const [, prefix, port, kernel = '', rest = ''] = PATH.exec(path) ?? [];
   if (prefix === undefined || Number(port) > MAX_PORT) return undefined;
   return { prefix, port: Number(port), kernel, rest };

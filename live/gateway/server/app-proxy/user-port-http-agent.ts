@@ -6,7 +6,7 @@ import { LIST_PORTS_PSEUDO_PORT } from '../../../protocol/wire/port-forward.ts';
 import type { AdminService } from '../../admin.ts';
 import type { KernelService } from '../../control/kernels/service-interface.ts';
 import { HttpError } from '../../http/responses.ts';
-import { KernelPortSocket, type OpenPortConnection } from './kernel-port-socket.ts';
+import { KernelPortSocket, type OpenPortConnection, openKernelPort } from './kernel-port-socket.ts';
 import type { ProxyTarget } from './proxy-target.ts';
 
 const LISTED = z.array(z.tuple([z.int().min(1), z.string().max(64)]));
@@ -85,10 +85,8 @@ export class UserPortHttpAgent extends Agent {
     });
   }
 
-  async #open(id: string, kernel: string, port: number): Promise<OpenPortConnection> {
-    const forward: OpenPortConnection['forward'] = (step) =>
-      this.#services.admin.forward(kernel, { id, admin: false }, step);
-    return { forward, connection: (await forward({ step: 'open', port })).connection! };
+  #open(user: string, kernel: string, port: number): Promise<OpenPortConnection> {
+    return openKernelPort(this.#services.admin, kernel, user, port);
   }
 
   async #connect(request: UserPortRequestOptions): Promise<OpenPortConnection> {

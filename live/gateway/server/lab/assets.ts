@@ -31,6 +31,9 @@ export function assetRoutes(lab: ServedJupyterLab): Route[] {
   });
   return [
     from('/lab/static', ({ share }, file) => [join(share, 'lab/static', file)]),
+    from('/static/notebook', ({ notebook }, file) =>
+      notebook ? [join(notebook.folder, file)] : [],
+    ),
     from('/lab/extensions', ({ folders }, file) =>
       [...folders]
         .filter(([name]) => file.startsWith(`${name}/`))

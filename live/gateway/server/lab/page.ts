@@ -1,23 +1,30 @@
+import { pathToFileURL } from 'node:url';
 import { html, raw } from 'hono/html';
 import { NbosError } from '../../../../core/errors.ts';
 import type { UserFileAccess } from '../../contents/user-files.ts';
 import { isBrowserNavigation } from '../../http/authenticator.ts';
-import { LAB_PAGE_PATTERN, LAB_PAGE_ROUTE_PATHS } from '../../http/lab-paths.ts';
+import {
+  LAB_PAGE_PATTERN,
+  LAB_PAGE_ROUTE_PATHS,
+  NOTEBOOK_PAGE_ROUTE_PATHS,
+} from '../../http/lab-paths.ts';
 import { type ApiContext, HttpError, type Route } from '../../http/responses.ts';
+import type { ExtensionServerSettings } from '../../jobs/job-record.ts';
+import type { User } from '../../users/known-users.ts';
 import { FIRST_ADMIN_NAME } from '../../users/user-tokens.ts';
 import { errorPage, signOutPage } from '../openid/pages.ts';
 import { EXTENSION_NAME, loadNbosExtension } from './nbos-extension.ts';
+import { notebookPageOf } from './notebook-page.ts';
 import type { ServedJupyterLab } from './served-jupyterlab.ts';
+import { LSP_MODULE } from './server-extensions.ts';
 
 /** JupyterLab plugins to disable: they need services of Jupyter Server or JupyterHub. */
 const CANNOT_WORK = [
-  '@jupyter-notebook/lab-extension',
   '@jupyterlab/apputils-extension:announcements',
   '@jupyterlab/extensionmanager-extension',
   '@jupyterlab/apputils-extension:licenses-plugin',
   '@jupyterlab/hub-extension',
   '@jupyterlab/pluginmanager-extension',
-  '@jupyterlab/translation-extension:plugin',
 ];
 
 export interface LabPageDependencies {
@@ -25,9 +32,15 @@ export interface LabPageDependencies {
   files: UserFileAccess;
   /** present if users have Unix accounts */
   accounts?: object | undefined;
+  extensions?:
+    | {
+        of(user: User): Promise<unknown>;
+        foldersOf(user: User): Promise<Pick<ExtensionServerSettings, 'root' | 'virtualDocuments'>>;
+      }
+    | undefined;
 }
 
-/** JupyterLab's page, at each address that JupyterLab writes into links. */
+/** The pages of JupyterLab and Notebook 7, at each address that they write into links. */
 export function labPageRoutes(parts: LabPageDependencies): Route[] {
   const handle = (context: ApiContext) =>
     labPage(context, parts).catch((error) => {
@@ -40,13 +53,17 @@ export function labPageRoutes(parts: LabPageDependencies): Route[] {
       throw error;
     });
   return [
-    ...LAB_PAGE_ROUTE_PATHS.map((path): Route => ({ method: 'GET', path, handle })),
+    ...[...LAB_PAGE_ROUTE_PATHS, ...NOTEBOOK_PAGE_ROUTE_PATHS].map(
+      (path): Route => ({ method: 'GET', path, handle }),
+    ),
     { method: 'GET', path: '/logout', handle: (context) => signOutPage(context) },
   ];
 }
 
-async function labPage(context: ApiContext, { lab, files, accounts }: LabPageDependencies) {
-  const { version, main, extensions, pageConfig } = await lab.installation();
+async function labPage(context: ApiContext, parts: LabPageDependencies) {
+  const { lab, files, accounts } = parts;
+  const installation = await lab.installation();
+  const { version, extensions, pageConfig, server, languagePacks } = installation;
   const [user, base] = [context.get('user'), context.get('basePath')];
   // The guards between users need the Sec-Fetch headers, which browsers send only to secure sites.
   if (!isBrowserNavigation(context.env.incoming))
@@ -58,7 +75,13 @@ async function labPage(context: ApiContext, { lab, files, accounts }: LabPageDep
       'Sign in under the name of your Unix account: sudo nbos token add NAME --admin',
     );
   const [, mode, workspace = 'default'] = LAB_PAGE_PATTERN.exec(context.req.path) ?? [];
-  const { home, showsHidden } = await files.of(user);
+  const own = await files.of(user);
+  const { home, showsHidden } = own;
+  const simple = mode === undefined ? await notebookPageOf(context, installation, own) : undefined;
+  if (simple instanceof Response) return simple;
+  // The server starts while the browser loads the page, which reports a failure by itself.
+  if (installation.needsServer) parts.extensions?.of(user).catch(() => undefined);
+  const folders = server.modules.includes(LSP_MODULE) && (await parts.extensions?.foldersOf(user));
   const config = {
     ...pageConfig,
     appName: 'JupyterLab',
@@ -82,10 +105,22 @@ async function labPage(context: ApiContext, { lab, files, accounts }: LabPageDep
     quitButton: false,
     delete_to_trash: true,
     federated_extensions: [...extensions, { name: EXTENSION_NAME, ...loadNbosExtension().build }],
-    disabledExtensions: [...pageConfig.disabledExtensions, ...CANNOT_WORK],
+    disabledExtensions: [
+      ...pageConfig.disabledExtensions,
+      ...CANNOT_WORK,
+      ...(installation.notebook ? [] : ['@jupyter-notebook/lab-extension']),
+      ...(languagePacks.size > 0 ? [] : ['@jupyterlab/translation-extension:plugin']),
+    ],
+    // No setting of the page comes from the extension server, which its user controls.
+    ...(folders && {
+      rootUri: pathToFileURL(folders.root).href,
+      virtualDocumentsUri: pathToFileURL(folders.virtualDocuments).href,
+    }),
+    nbosHasExtensionServer: server.modules.length > 0,
     nbosUser: user.id,
     nbosHome: home,
     allow_hidden_files: showsHidden,
+    ...simple?.config,
   };
   context.header('content-security-policy', "frame-ancestors 'none'");
   context.header('cache-control', 'no-store');
@@ -94,13 +129,13 @@ async function labPage(context: ApiContext, { lab, files, accounts }: LabPageDep
       <html lang="en">
         <meta charset="utf-8" />
         <meta name="viewport" content="width=device-width,initial-scale=1" />
-        <title>JupyterLab</title>
+        <title>${config.appName}</title>
         <link rel="icon" href="data:," />
         <script id="jupyter-config-data" type="application/json">
           ${raw(JSON.stringify(config).replaceAll('<', '\\u003c'))}
         </script>
-        <script defer src="${config.fullStaticUrl}/${main}"></script>
-        <body class="jp-ThemedContainer"></body>
+        <script defer src="${config.fullStaticUrl}/${simple?.main ?? installation.main}"></script>
+        <body class="jp-ThemedContainer" ${simple && html`data-notebook="${simple.config.notebookPage}"`}></body>
       </html>`,
   );
 }

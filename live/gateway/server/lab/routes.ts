@@ -6,25 +6,30 @@ import { assetRoutes } from './assets.ts';
 import { type LabPageDependencies, labPageRoutes } from './page.ts';
 import { LAB_WORKSPACE_SCHEMA, type Preferences } from './preferences.ts';
 import type { ServedJupyterLab } from './served-jupyterlab.ts';
+import { LSP_MODULE } from './server-extensions.ts';
+import { translationRoutes } from './translations.ts';
 
 export const SAVE_SETTING_BODY = z.object({ raw: z.string() });
 
-/** JupyterLab asks for these services at its start. The answers say that they offer nothing. */
-const EMPTY_SERVICES = {
-  '/lab/api/translations': { data: { en: { displayName: 'English', nativeName: 'English' } } },
-  '/lab/api/translations/:locale': { data: {}, message: '' },
-  '/api/config/:section': {},
-  '/lsp/status': { version: 2, sessions: {}, specs: {} },
-};
+const NO_LANGUAGE_SERVERS = { version: 2, sessions: {}, specs: {} };
+
+interface LabRoutesDependencies extends LabPageDependencies {
+  limits: HttpLimits;
+  extensionProxy?: { answer: Route['handle'] } | undefined;
+}
 
 /** What `jupyterlab_server` adds to the Jupyter API. */
-export function labRoutes(parts: LabPageDependencies & { limits: HttpLimits }): Route[] {
+export function labRoutes(parts: LabRoutesDependencies): Route[] {
+  const languageServers = async (context: ApiContext): Promise<Response> =>
+    parts.extensionProxy && (await parts.lab.serverExtensions()).modules.includes(LSP_MODULE)
+      ? parts.extensionProxy.answer(context)
+      : context.json(NO_LANGUAGE_SERVERS);
   return [
     ...assetRoutes(parts.lab),
     ...preferenceRoutes(parts.lab, parts.limits),
-    ...Object.entries(EMPTY_SERVICES).map(
-      ([path, answer]): Route => ({ method: 'GET', path, handle: (each) => each.json(answer) }),
-    ),
+    ...translationRoutes(parts.lab),
+    { method: 'GET', path: '/api/config/:section', handle: (context) => context.json({}) },
+    { method: 'GET', path: '/lsp/status', handle: languageServers },
     ...labPageRoutes(parts),
   ];
 }

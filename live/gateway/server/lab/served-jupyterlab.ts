@@ -7,6 +7,7 @@ import {
   readLabInstallation,
 } from './installation.ts';
 import { PreferenceFiles } from './preferences.ts';
+import { findServerExtensions, type ServerExtensions } from './server-extensions.ts';
 
 /** How long the gateway caches its scan of JupyterLab's files and extensions. */
 const FRESH_MS = 10_000;
@@ -54,6 +55,14 @@ export class ServedJupyterLab {
     this.#wasFound = true;
     this.#latest = { at, installation: this.#read(share) };
     return this.#latest.installation;
+  }
+
+  /** There are none where JupyterLab is missing or broken. */
+  async serverExtensions(): Promise<ServerExtensions> {
+    const installation = this.isServed
+      ? await this.installation().catch(() => undefined)
+      : undefined;
+    return installation?.server ?? findServerExtensions([]);
   }
 
   /** The Pythons of the operator's environments, which may have nbconvert and nbgitpuller. */

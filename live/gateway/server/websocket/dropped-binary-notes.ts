@@ -6,8 +6,8 @@ const MAX_KEPT = 10_000;
 
 export const BINARY_DROPPED_TEXT =
   'binary data of a widget or figure was left out, so that it stays blank or fails: ' +
-  "Jupyter's server cannot take such data from a gateway (--gateway-url). All of it works in a " +
-  'plain "jupyter lab" with the kernel "NotebookOS", which "npx nbos kernelspec install" adds.';
+  "Jupyter's server cannot take such data from a gateway (--gateway-url) by itself. " +
+  'Run "nbos extension install" where Jupyter runs, and restart Jupyter.';
 
 /**
  * Chooses the cell under which to say that binary data was dropped. Most such data replies to

@@ -1,4 +1,5 @@
 import { type IncomingMessage, STATUS_CODES } from 'node:http';
+import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import type { Logger } from 'pino';
 import { type WebSocket, WebSocketServer } from 'ws';
@@ -16,6 +17,7 @@ import {
   wrongHostError,
 } from '../../http/responses.ts';
 import { isHostHeaderAllowed, redactUrl, routingPath } from '../../http/secret-in-url-path.ts';
+import type { ExtensionProxy } from '../extensions/proxy.ts';
 import type { LabNonKernelSockets } from '../lab/non-kernel-sockets.ts';
 import { ClientWebSocket } from './connection.ts';
 import { ClientWebSocketRegistry } from './connection-registry.ts';
@@ -36,6 +38,7 @@ export interface KernelChannelsDependencies {
   log: Logger;
   checkHost: boolean;
   labSockets?: LabNonKernelSockets | undefined;
+  extensionProxy?: ExtensionProxy | undefined;
   /** the gateway's public URL, if the operator has set it */
   publicUrl?: string | undefined;
   /** Resolves when kernels are known. @throws HttpError 503 */
@@ -107,7 +110,7 @@ export class KernelChannelsEndpoint {
     socket: Duplex,
     head: Buffer,
   ): Promise<AdmittedClient | undefined> {
-    const { service, admission, limits, checkHost, whenReady } = this.#parts;
+    const { service, admission, limits, checkHost, whenReady, extensionProxy } = this.#parts;
     const { host = '' } = request.headers;
     if (checkHost && !isHostHeaderAllowed(host)) throw this.#counted('host', wrongHostError());
     const url = urlOf(request.url ?? '');
@@ -115,6 +118,8 @@ export class KernelChannelsEndpoint {
     if (this.#closing) throw unavailableError('The gateway restarts');
     const path = routingPath(url.pathname);
     if (this.#parts.labSockets?.take(path, pass, request, socket, head)) return undefined;
+    if (await extensionProxy?.takes(path))
+      return void extensionProxy!.upgrade(pass, request, socket as Socket, head);
     const kernel = CHANNELS_PATH.exec(path)?.[1];
     if (kernel === undefined)
       throw this.#counted('handshake', new HttpError(404, 'No WebSocket is served here'));

@@ -3,7 +3,8 @@
 The agent runs this file alone, with the kernel's user and namespaces. Arguments: the port, then
 the ids of the kernel's processes, or none in a container. The first line of output is empty once
 the connection stands, and otherwise says why there is none. For port 0, a JSON list of the
-listening ports and their programs follows.
+listening ports and their programs follows. A number above the highest port stands for the Unix
+socket `nbos-NUMBER` of an extension server.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ LISTEN = '0A'
 CHUNK_BYTES = 2**18
 CONNECT_SECONDS = 5
 MAX_LISTED = 100
+MAX_PORT = 65535
 # How long the server may go on sending after the client has closed its side.
 LINGER_SECONDS = 60
 LOOPBACK = {'0.0.0.0': '127.0.0.1', '::': '::1'}
@@ -52,6 +54,25 @@ def listeners(files: dict[str, str]) -> Iterator[tuple[int, str, str]]:
                 yield int(number, 16), address, pid
 
 
+def unix_socket_path(files: dict[str, str], number: int) -> str | None:
+    with open('/proc/net/unix', errors='replace') as rows:
+        for fields in map(str.split, rows):
+            if fields[-1].endswith(f'/nbos-{number}') and f'socket:[{fields[6]}]' in files:
+                return fields[-1]
+    return None
+
+
+def connect(files: dict[str, str], port: int) -> socket.socket:
+    if port > MAX_PORT and (path := unix_socket_path(files, port)):
+        server = socket.socket(socket.AF_UNIX)
+        server.connect(path)
+        return server
+    for number, address, _ in listeners(files):
+        if number == port:
+            return socket.create_connection((LOOPBACK.get(address, address), port), CONNECT_SECONDS)
+    raise OSError('no process of this kernel listens on it')
+
+
 def program_of(pid: str) -> str:
     """The name of a program, or of the script or module that a Python runs."""
     with contextlib.suppress(OSError), open(f'/proc/{pid}/cmdline', errors='replace') as file:
@@ -77,10 +98,11 @@ def upload(server: socket.socket) -> None:
 
 
 def main(port: int, pids: list[str]) -> None:
-    found = list(listeners(open_files(pids)))
+    files = open_files(pids)
     if port == 0:
         import json
 
+        found = list(listeners(files))
         exposed = {number for number, address, _ in found if not is_loopback(address)}
         programs: dict[int, str] = {}
         for number, _, pid in found:
@@ -89,12 +111,8 @@ def main(port: int, pids: list[str]) -> None:
             programs[number] = f'{program_of(pid)} [{reach}]'
         print('\n' + json.dumps(sorted(programs.items())[:MAX_LISTED]))
         return
-    address = next((each for number, each, _ in found if number == port), None)
-    if address is None:
-        print('no process of this kernel listens on it')
-        return
     try:
-        server = socket.create_connection((LOOPBACK.get(address, address), port), CONNECT_SECONDS)
+        server = connect(files, port)
     except OSError as error:
         print(error)
         return

@@ -155,6 +155,7 @@ const HOST = { pid: 1, up: true, gpus: 2, gpusCommitted: 0, replicas: 1, note: '
 
 export class FakeAdmin implements AdminService {
   closedNotebooks = () => [];
+  stateOf = () => undefined;
   interventions = () => [];
   siteChanges = () => [];
   readonly changes: unknown[] = [];

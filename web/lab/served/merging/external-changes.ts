@@ -76,7 +76,11 @@ export function mergeExternalChanges(lab: LabModules, app: Application): void {
     void poll();
   };
   app.docRegistry.addWidgetExtension('Notebook', {
-    createNew: ({ context }) =>
-      void (followed.has(context) || follow(context as unknown as DocumentContext)),
+    createNew: ({ context }) => {
+      // jupytext gives the cells of a script new ids at each reading, so they cannot be merged.
+      if (!followed.has(context) && context.path.endsWith('.ipynb'))
+        follow(context as unknown as DocumentContext);
+      return undefined;
+    },
   });
 }
