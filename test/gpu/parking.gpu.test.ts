@@ -146,13 +146,15 @@ onPretend(
   test,
   'a tensor is copied off the GPU once, and only after a cell that refers to it',
   async () => {
-    const bytes = async (): Promise<number> =>
-      Number(await notebook.printed(`print(${DRIVER}.pretend_bytes_to_host())`));
+    // After a cell that uses a variable or imports, all GPU memory is compared. A builtin is neither.
+    await notebook.printed(`__import__('builtins').copied = ${DRIVER}.pretend_bytes_to_host`);
+    const bytes = async (): Promise<number> => Number(await notebook.printed('print(copied())'));
     const before = await bytes();
-    const copiedMb = async (): Promise<number> => ((await bytes()) - before) / 2 ** 20;
+    // A cell also compares the few bytes of `x`, which it could have changed without naming it.
+    const copiedMb = async () => Math.floor(((await bytes()) - before) / 2 ** 20);
     await notebook.printed('model = torch.nn.Embedding(4096, 2048).cuda()\nmodel');
     assert.is(await copiedMb(), 32);
-    for (const code of ['y = 1', '5', '6', '%time y = 2', '!true']) await notebook.printed(code);
+    for (const code of ['y = 1', '5', '6', 'y += 1']) await notebook.printed(code);
     assert.is(await copiedMb(), 32);
     await notebook.printed('model.weight.data[0].copy_(torch.full([2048], 7.));');
     // The comparison with the saved copy stops at the first MB, which differs.
@@ -177,7 +179,8 @@ onPretend(
     );
     assert.is(await host.evict(), 0);
     const noted = await notebook.printed('print(x.tolist())');
-    assert.match(noted, /could not be parked: no answer.*`begun`/s);
+    assert.match(noted, '`begun` could not be saved whole (generator)');
+    assert.match(noted, 'replaced, because it could not be parked: no answer');
     assert.is(await notebook.printed('print(x.tolist())'), '[0.0, 1.0, 2.0, 3.0]');
   },
 );

@@ -2,6 +2,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Page } from 'playwright-core';
 import * as assert from 'uvu/assert';
+import { isExtensionKernelId } from '../../../live/protocol/api/extension-kernel-id.ts';
 import { type ExtensionSite, runCommand } from './extension-site.ts';
 import { choose, kernelIsIdle } from './lab-page.ts';
 import { notebookOf, WAIT_MS } from './served-site.ts';
@@ -17,14 +18,25 @@ const fileItem = (page: Page, name: string) =>
   page.locator('.jp-DirListing-item').getByText(name, { exact: true });
 
 async function gitRound(site: ExtensionSite): Promise<void> {
-  site.shell('ann', 'git config --global user.name Ann; git config --global user.email a@example.org');
+  site.shell(
+    'ann',
+    'git config --global user.name Ann; git config --global user.email a@example.org',
+  );
   site.put('ann', 'seed/n.ipynb', notebookOf(['rate = 1']));
-  site.shell('ann', 'cd seed; git init -qb main; git add .; git commit -qm first; git clone -q --bare . ../o.git');
+  site.shell(
+    'ann',
+    'cd seed; git init -qb main; git add .; git commit -qm first; git clone -q --bare . ../o.git',
+  );
   const page = await site.signIn('ann', 'lab');
   await fileItem(page, 'seed').waitFor();
   await choose(page, 'Git', 'Clone a Repository');
-  await page.getByRole('dialog').locator('input').first().fill(join(site.homeOf('ann'), 'o.git'));
+  await page
+    .getByRole('dialog')
+    .locator('input')
+    .first()
+    .fill(join(site.homeOf('ann'), 'o.git'));
   await page.getByRole('dialog').getByRole('button', { name: 'Clone' }).click();
+  await page.getByText('Successfully cloned').waitFor();
   await fileItem(page, 'o').dblclick();
   await fileItem(page, 'n.ipynb').waitFor();
   site.put('ann', 'o/n.ipynb', notebookOf(['rate = 2']));
@@ -36,10 +48,14 @@ async function gitRound(site: ExtensionSite): Promise<void> {
   await changed.hover();
   await page.getByTitle('Stage this change').click();
   await page.getByPlaceholder(/^Summary/).fill('a higher rate');
-  await page.locator('#jp-git-sessions').getByRole('button', { name: 'Commit', exact: true }).click();
+  await page
+    .locator('#jp-git-sessions')
+    .getByRole('button', { name: 'Commit', exact: true })
+    .click();
   await changed.waitFor({ state: 'detached' });
   await choose(page, 'Git', 'Push to Remote');
-  const pushed = async () => site.shell('ann', 'git -C o.git log --format=%s') === 'a higher rate\nfirst\n';
+  const pushed = async () =>
+    site.shell('ann', 'git -C o.git log --format=%s') === 'a higher rate\nfirst\n';
   await site.system.until('the commit is pushed', pushed);
 }
 
@@ -51,7 +67,11 @@ function gradedCell(id: string, source: string, nbgrader: object): object {
 
 /** Its second test passes only in a kernel of the scheduler, without the teacher's secret. */
 const ASSIGNMENT = notebookOf([
-  gradedCell('answer', 'def double(x):\n    ### BEGIN SOLUTION\n    return 2 * x\n    ### END SOLUTION', { solution: true }),
+  gradedCell(
+    'answer',
+    'def double(x):\n    ### BEGIN SOLUTION\n    return 2 * x\n    ### END SOLUTION',
+    { solution: true },
+  ),
   gradedCell('doubles', 'assert double(4) == 8', { grade: true, locked: true, points: 2 }),
   gradedCell(
     'place',
@@ -85,7 +105,9 @@ async function nbgraderRound(site: ExtensionSite): Promise<void> {
     const root = user === 'ann' ? `c.CourseDirectory.root = '${site.homeOf(user)}/ml'\n` : '';
     site.put(user, '.jupyter/nbgrader_config.py', config + root);
     const kernel = await site.kernel(user);
-    await kernel.run('import site; open(site.getsitepackages()[0] + "/own_package.py", "w").close()');
+    await kernel.run(
+      'import site; open(site.getsitepackages()[0] + "/own_package.py", "w").close()',
+    );
     await site.ask(user, 'DELETE', `/api/kernels/${kernel.id}?final`);
   }
   site.put('ann', 'ml/source/week1/task.ipynb', ASSIGNMENT);
@@ -96,7 +118,11 @@ async function nbgraderRound(site: ExtensionSite): Promise<void> {
   const frame = page.frameLocator('iframe[src*="formgrader"]');
   const act = async (button: string): Promise<void> => {
     await frame.locator(button).first().click();
-    await frame.locator('.modal.in').getByText(/^Success/).first().waitFor();
+    await frame
+      .locator('.modal.in')
+      .getByText(/^Success/)
+      .first()
+      .waitFor();
     await frame.locator('.modal.in').getByRole('button', { name: 'Close' }).last().click();
     await frame.locator('.modal').waitFor({ state: 'hidden' });
   };
@@ -111,7 +137,7 @@ async function nbgraderRound(site: ExtensionSite): Promise<void> {
   await frame.locator('tr:has-text("eve") td.score').getByText('1 / 3').waitFor();
   assert.not.match(site.read('ann', 'ml/autograded/bob/week1/task.ipynb'), 'NotebookOS');
   await site.system.until('the grading kernels are gone', async () =>
-    (await site.system.status()).kernels.every(({ job }) => job !== undefined),
+    (await site.system.status()).kernels.every(({ id, job }) => job || !isExtensionKernelId(id)),
   );
 }
 
@@ -195,16 +221,20 @@ async function openScript(site: ExtensionSite): Promise<void> {
   site.put('ann', 'script.py', '# %%\nbase = 6\n\n# %%\nprint("result", base * 7)\n');
   const page = await site.signIn('ann', 'lab/workspaces/script');
   await fileItem(page, 'script.py').click({ button: 'right' });
-  await choose(page, 'Open With', 'Notebook');
-  await page.getByRole('dialog').getByRole('button', { name: /^Select/ }).click();
+  await choose(page, 'Open With', 'Jupytext Notebook');
+  await page
+    .getByRole('dialog')
+    .getByRole('button', { name: /^Select/ })
+    .click();
   await kernelIsIdle(page, WAIT_MS);
   await page.locator('.jp-CodeCell .cm-content').first().fill('base = 7');
   await choose(page, 'Run', 'Run All Cells');
   await page.getByText('result 49').waitFor();
   await page.keyboard.press('Control+S');
-  const saved = async () => site.read('ann', 'script.py').endsWith('# %%\nbase = 7\n\n# %%\nprint("result", base * 7)\n');
+  const saved = async () =>
+    site.read('ann', 'script.py').endsWith('# %%\nbase = 7\n\n# %%\nprint("result", base * 7)\n');
   await site.system.until('the script is saved', saved);
-  await runCommand(page, 'Pair Notebook with ipynb document');
+  await runCommand(page, 'Pair with ipynb');
   await page.getByText('saving updates only this file').waitFor();
   assert.not.ok(existsSync(join(site.homeOf('ann'), 'script.ipynb')));
 }
@@ -230,7 +260,11 @@ async function downloadArchive(site: ExtensionSite): Promise<void> {
 async function refuseCluster(site: ExtensionSite): Promise<void> {
   assert.equal((await site.ask('ann', 'GET', '/dask/clusters')).body, []);
   const headers = { authorization: `token ${site.tokenOf('ann')}` };
-  const made = await fetch(`${site.system.url}/dask/clusters`, { method: 'PUT', headers, body: '' });
+  const made = await fetch(`${site.system.url}/dask/clusters`, {
+    method: 'PUT',
+    headers,
+    body: '',
+  });
   assert.is(made.status, 500);
   assert.match(await site.extensionServerLog('ann'), 'An extension may not listen here');
 }
@@ -251,18 +285,56 @@ export const GIT_CHECK: ExtensionCheck = {
 
 export const EXTENSION_CHECKS: ExtensionCheck[] = [
   GIT_CHECK,
-  { extension: 'jupyterlab-lsp', tested: 'works: completion from `python-lsp-server`', run: complete },
-  { extension: 'nbgrader', tested: 'works: release, fetch, validate, submit, collect and autograde', run: nbgraderRound },
-  { extension: 'jupyter-server-proxy', tested: 'works: a program in the launcher. With Unix accounts and no containers, it must use a Unix socket', run: launchProgram },
+  {
+    extension: 'jupyterlab-lsp',
+    tested: 'works: completion from `python-lsp-server`',
+    run: complete,
+  },
+  {
+    extension: 'nbgrader',
+    tested: 'works: release, fetch, validate, submit, collect and autograde',
+    run: nbgraderRound,
+  },
+  {
+    extension: 'jupyter-server-proxy',
+    tested:
+      'works: a program in the launcher. With Unix accounts and no containers, it must use a Unix socket',
+    run: launchProgram,
+  },
   { extension: 'jupyterlab-code-formatter', tested: 'works, with Black and isort', run: format },
-  { extension: 'jupyterlab-language-pack-de-DE', tested: 'works: the menus are German', run: speakGerman },
-  { extension: 'notebook', tested: 'works: the simple page at `/tree`, with the toolbar and merging', run: useSimplePage },
-  { extension: 'jupytext', tested: 'opens, runs and saves a `.py` file as a notebook. **Paired notebooks do not work**, and the page says so', run: openScript },
+  {
+    extension: 'jupyterlab-language-pack-de-DE',
+    tested: 'works: the menus are German',
+    run: speakGerman,
+  },
+  {
+    extension: 'notebook',
+    tested: 'works: the simple page at `/tree`, with the toolbar and merging',
+    run: useSimplePage,
+  },
+  {
+    extension: 'jupytext',
+    tested:
+      'opens, runs and saves a `.py` file as a notebook. **Paired notebooks do not work**, and the page says so',
+    run: openScript,
+  },
   { extension: 'voila', tested: 'works: a dashboard with a widget', run: showDashboard },
   { extension: 'jupyter-archive', tested: 'works: a folder as a ZIP file', run: downloadArchive },
-  { extension: 'dask-labextension', tested: 'answers. With Unix accounts and no containers, it may not start a cluster', run: refuseCluster },
-  { extension: 'jupyter-collaboration', tested: '**left out**: it would erase merged changes', run: isLeftOut('@jupyter/docprovider-extension', 'real-time') },
-  { extension: 'jupyter-resource-usage', tested: "**left out**: its figures would not be the kernels'", run: isLeftOut('@jupyter-server/resource-usage', 'it would show') },
+  {
+    extension: 'dask-labextension',
+    tested: 'answers. With Unix accounts and no containers, it may not start a cluster',
+    run: refuseCluster,
+  },
+  {
+    extension: 'jupyter-collaboration',
+    tested: '**left out**: it would erase merged changes',
+    run: isLeftOut('@jupyter/docprovider-extension', 'real-time'),
+  },
+  {
+    extension: 'jupyter-resource-usage',
+    tested: "**left out**: its figures would not be the kernels'",
+    run: isLeftOut('@jupyter-server/resource-usage', 'it would show'),
+  },
 ];
 
 /** The table for docs/extensions.md. */

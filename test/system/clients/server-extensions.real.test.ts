@@ -18,17 +18,26 @@ test.before(async () => {
 test.after(() => site?.stop());
 
 for (const { extension, tested, run } of EXTENSION_CHECKS)
-  testWithPart(test, missingExtensions, `${extension} ${tested}`, () => site.check(() => run(site)));
+  testWithPart(test, missingExtensions, `${extension} ${tested}`, () =>
+    site.check(() => run(site)),
+  );
 
-testWithPart(test, missingExtensions, 'a server that fails leaves JupyterLab working, and says why', () =>
-  site.check(async () => {
-    site.put('bob', '.jupyter/jupyter_server_config.py', 'raise SystemExit("a broken setting")');
-    await site.stopExtensionServer('bob');
-    const page = await site.signIn('bob', 'lab/workspaces/broken');
-    await page.getByText(/their server is not running.*a broken setting/).first().waitFor();
-    await page.locator('.jp-Launcher').waitFor();
-    assert.is((await site.ask('bob', 'GET', '/git/settings')).status, 503);
-  }),
+testWithPart(
+  test,
+  missingExtensions,
+  'a server that fails leaves JupyterLab working, and says why',
+  () =>
+    site.check(async () => {
+      site.put('bob', '.jupyter/jupyter_server_config.py', 'raise SystemExit("a broken setting")');
+      await site.stopExtensionServer('bob');
+      const page = await site.signIn('bob', 'lab/workspaces/broken');
+      await page
+        .getByText(/their server is not running.*a broken setting/)
+        .first()
+        .waitFor();
+      await page.locator('.jp-Launcher').waitFor();
+      assert.is((await site.ask('bob', 'GET', '/git/settings')).status, 503);
+    }),
 );
 
 test.run();
