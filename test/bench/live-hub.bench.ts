@@ -5,8 +5,14 @@ import { chmodSync, mkdirSync, mkdtempSync, realpathSync, rmSync, writeFileSync 
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Browser, Page } from 'playwright-core';
+import { WebSocket } from 'ws';
 import { findFreePort } from '../../live/protocol/wire/free-port.ts';
-import { launchChromium, missingChromium } from '../support/chromium.ts';
+import { launchChromium } from '../support/chromium.ts';
+import {
+  copyOfExtensions,
+  EXTENSIONS,
+  missingExtensions,
+} from '../system/clients/extension-site.ts';
 import { choose, kernelIsIdle } from '../system/clients/lab-page.ts';
 import { JUPYTER_BIN, missingJupyter } from '../system/clients/python.ts';
 import { notebookOf } from '../system/clients/served-site.ts';
@@ -37,18 +43,33 @@ interface Site {
 /** The served JupyterLab with Unix accounts, against JupyterHub with a server process for each user. */
 export async function run(): Promise<BenchResult[] | string> {
   if (process.getuid?.() !== 0) return 'Unix accounts need root';
-  if (spawnSync('configurable-http-proxy', ['--version']).status !== 0)
-    return "JupyterHub's proxy is not on the PATH: npm install -g configurable-http-proxy@5.3.0";
-  if (missingJupyter || missingChromium) return missingJupyter || missingChromium;
-  const [ours, hub] = [await measure(startOurs), await measure(startHub)];
-  const memory = `memory of ${USERS.length} idle users`;
-  return [
-    costRatio('from signing in to the first result', ours.firstS, hub.firstS, 's', 0.5),
-    costRatio(`${memory}, with their variables`, ours.idleMb, hub.idleMb, 'MB', 0.1),
-  ];
+  if (missingJupyter || missingExtensions) return missingJupyter || missingExtensions;
+  const results: BenchResult[] = [];
+  for (const hasExtensions of [false, true]) {
+    const ours = await measure(startOurs, hasExtensions);
+    const hub = await measure(startHub, hasExtensions);
+    const [which, timeGoal, memoryGoal] = hasExtensions
+      ? [', with extensions', 1, 1]
+      : ['', 0.5, 0.1];
+    const memory = `memory of ${USERS.length} idle users, with their variables${which}`;
+    results.push(
+      costRatio(
+        `from signing in to the first result${which}`,
+        ours.firstS,
+        hub.firstS,
+        's',
+        timeGoal,
+      ),
+      costRatio(memory, ours.idleMb, hub.idleMb, 'MB', memoryGoal),
+    );
+  }
+  return results;
 }
 
-async function measure(start: (folder: string, bin: string) => Promise<Site>) {
+async function measure(
+  start: (folder: string, bin: string) => Promise<Site>,
+  hasExtensions: boolean,
+) {
   const folder = mkdtempSync(join(tmpdir(), 'nbos-hub-'));
   chmodSync(folder, 0o755);
   for (const [at, user] of USERS.entries()) {
@@ -57,7 +78,11 @@ async function measure(start: (folder: string, bin: string) => Promise<Site>) {
     writeFileSync(join(home, 'a.ipynb'), notebookOf([CODE]));
     spawnSync('chown', ['-R', `${FIRST_UID + at}`, home]);
   }
-  const site = await start(folder, realpathSync(JUPYTER_BIN));
+  const bin = hasExtensions
+    ? join(copyOfExtensions(join(folder, 'env')), 'bin')
+    : realpathSync(JUPYTER_BIN);
+  const site = await start(folder, bin);
+  const pages: WebSocket[] = [];
   const clients: NotebookClient[] = [];
   let browser: Browser | undefined;
   try {
@@ -65,8 +90,13 @@ async function measure(start: (folder: string, bin: string) => Promise<Site>) {
     const seconds: number[] = [];
     for (const user of USERS.slice(0, TIMED)) seconds.push(await firstResultS(browser, site, user));
     for (const user of USERS) clients.push(await idleNotebook(site, user));
+    for (const { url, token } of USERS.map(site.of)) {
+      const headers = { authorization: `token ${token}` };
+      pages.push(new WebSocket(`${url}/api/events/subscribe`, { headers }).on('error', () => {}));
+      if (hasExtensions) await ask(`${url}/git/settings`, token);
+    }
     await untilQuiet(site.pid);
-    // An open page holds its kernel's WebSocket, and repeats these requests.
+    // An open page holds these WebSockets, and repeats these requests.
     for (const { url, token } of USERS.map(site.of))
       for (const name of ['contents', 'sessions', 'kernelspecs', 'terminals'])
         await ask(`${url}/api/${name}`, token);
@@ -74,6 +104,7 @@ async function measure(start: (folder: string, bin: string) => Promise<Site>) {
     return { firstS: median(seconds), idleMb };
   } finally {
     for (const client of clients) client.close(true);
+    for (const page of pages) page.terminate();
     await browser?.close();
     await site.stop();
     rmSync(folder, { recursive: true, force: true });
@@ -151,12 +182,15 @@ async function startHub(folder: string, bin: string): Promise<Site> {
       spawner_class: 'simple',
       api_tokens: Object.fromEntries(USERS.map((user) => [secret + user, user])),
     },
-    ConfigurableHTTPProxy: { api_url: await address() },
+    ConfigurableHTTPProxy: {
+      api_url: await address(),
+      command: [join(EXTENSIONS, 'bin/configurable-http-proxy')],
+    },
     DummyAuthenticator: { allowed_users: USERS, password: secret },
     SimpleLocalProcessSpawner: {
       home_dir_template: join(folder, 'home/{username}'),
       cmd: [
-        join(bin, 'jupyterhub-singleuser'),
+        ...[join(bin, 'python'), '-m', 'jupyterhub.singleuser'],
         '--allow-root',
         '--LabApp.extension_manager=readonly',
       ],
@@ -164,7 +198,7 @@ async function startHub(folder: string, bin: string): Promise<Site> {
     },
   };
   writeFileSync(join(folder, 'hub.json'), JSON.stringify(config));
-  const hub = spawn(join(bin, 'jupyterhub'), ['-f', 'hub.json'], { cwd: folder });
+  const hub = spawn(join(bin, 'python'), ['-m', 'jupyterhub', '-f', 'hub.json'], { cwd: folder });
   const ended = once(hub, 'exit');
   const waiter = System.on(folder);
   hub.stdout.resume();

@@ -111,7 +111,9 @@ function forwardedPluginsOf(lab: LabModules): object[] {
         ({ message }) => lab.Notification.warning(message, { autoClose: false }),
       ),
   };
-  return [jobs, mergingPluginOf(lab)];
+  // jupyter-collaboration sets this option. It loads and saves notebooks by itself.
+  const collaborates = lab.PageConfig.getOption('disableRTC') === 'false';
+  return collaborates ? [jobs] : [jobs, mergingPluginOf(lab)];
 }
 
 async function load(packages: readonly string[]): Promise<LabModules> {

@@ -35,6 +35,8 @@ async function gitRound(site: ExtensionSite): Promise<void> {
     .locator('input')
     .first()
     .fill(join(site.homeOf('ann'), 'o.git'));
+  // Without this, the extension deletes the clone's history.
+  await page.getByRole('dialog').locator('#download').check();
   await page.getByRole('dialog').getByRole('button', { name: 'Clone' }).click();
   await page.getByText('Successfully cloned').waitFor();
   await fileItem(page, 'o').dblclick();
@@ -47,7 +49,7 @@ async function gitRound(site: ExtensionSite): Promise<void> {
   await page.locator('.jp-git-diff-root').getByText('rate = 2').waitFor();
   await changed.hover();
   await page.getByTitle('Stage this change').click();
-  await page.getByPlaceholder(/^Summary/).fill('a higher rate');
+  await page.getByPlaceholder(/^Commit message/).fill('a higher rate');
   await page
     .locator('#jp-git-sessions')
     .getByRole('button', { name: 'Commit', exact: true })
@@ -211,7 +213,8 @@ async function useSimplePage(site: ExtensionSite): Promise<void> {
   const page = await opening;
   await page.locator('.nbos-Indicator').getByText('on demand').waitFor();
   assert.match(page.url(), '/notebooks/ann/simple.ipynb');
-  await choose(page, 'Run', 'Run All Cells');
+  await page.locator('.jp-CodeCell .cm-content').click();
+  await page.keyboard.press('Shift+Enter');
   await page.getByText('result 42').waitFor();
   site.put('ann', 'simple.ipynb', notebookOf(['print("result", 6 * 7)', 'from_an_agent']));
   await page.getByText('from_an_agent').waitFor();
@@ -336,9 +339,3 @@ export const EXTENSION_CHECKS: ExtensionCheck[] = [
     run: isLeftOut('@jupyter-server/resource-usage', 'it would show'),
   },
 ];
-
-/** The table for docs/extensions.md. */
-export function extensionTable(): string {
-  const rows = EXTENSION_CHECKS.map(({ extension, tested }) => `| \`${extension}\` | ${tested} |`);
-  return ['| Package | Result of its test |', '|---|---|', ...rows].join('\n');
-}

@@ -1,5 +1,5 @@
 import { execFileSync } from 'node:child_process';
-import { existsSync, readFileSync, realpathSync } from 'node:fs';
+import { existsSync, globSync, readFileSync, realpathSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Browser, Page } from 'playwright-core';
 import type { JobStatus } from '../../../live/protocol/api/job-types.ts';
@@ -15,6 +15,18 @@ const isInstalled = existsSync(join(PART, 'complete'));
 export const EXTENSIONS = isInstalled ? realpathSync(PART) : PART;
 export const missingExtensions =
   (isInstalled ? '' : 'run .ci/install extensions') || missingRoot || missingChromium;
+
+/** Makes an environment of links, which a test may change, without the extensions that we leave out. */
+export function copyOfExtensions(prefix: string): string {
+  execFileSync('cp', ['-as', EXTENSIONS, prefix]);
+  const leftOut = [
+    'etc/jupyter/jupyter_server_config.d/jupyter_{collaboration,resource_usage}.json',
+    'share/jupyter/labextensions/{@jupyter/*-extension,@jupyter-server}',
+  ];
+  for (const path of globSync(leftOut, { cwd: prefix }))
+    rmSync(join(prefix, path), { recursive: true });
+  return prefix;
+}
 
 const UIDS: Record<string, number> = { ann: ANN, bob: BOB, eve: EVE };
 

@@ -4,6 +4,7 @@ import { PROJECT_ROOT } from '../../support/skip.ts';
 import { columnsPage } from './columns.ts';
 import { commandsPage } from './commands.ts';
 import { errorsPage } from './errors.ts';
+import { extensionsPage } from './extensions.ts';
 import { httpPage, openApi } from './http-api.ts';
 import { librariesPage, libraryCases } from './libraries.ts';
 import { optionsPage } from './options.ts';
@@ -21,6 +22,7 @@ export function referenceFiles(): Record<string, string> {
     'columns.md': columnsPage(),
     'commands.md': commandsPage(),
     'errors.md': errorsPage(),
+    'extensions.md': extensionsPage(),
     'http-api.md': httpPage(routes),
     'libraries.md': librariesPage(libraryCases()),
     'openapi.json': openApi(routes, version),

@@ -1,7 +1,10 @@
 import { z } from 'zod';
 import * as contents from '../../../live/gateway/contents/routes.ts';
 import { FORK_REQUEST_SCHEMA } from '../../../live/gateway/control/kernel-actions/notebook-requests.ts';
-import { LAB_PAGE_ROUTE_PATHS } from '../../../live/gateway/http/lab-paths.ts';
+import {
+  LAB_PAGE_ROUTE_PATHS,
+  NOTEBOOK_PAGE_ROUTE_PATHS,
+} from '../../../live/gateway/http/lab-paths.ts';
 import { HTTP_LIMITS } from '../../../live/gateway/http/limits.ts';
 import { JOB_REQUEST_SCHEMA } from '../../../live/gateway/jobs/job-record.ts';
 import { JOB_INPUT_BODY } from '../../../live/gateway/jobs/routes.ts';
@@ -383,6 +386,13 @@ const LAB: Descriptions = {
     ]),
   ),
   'GET /logout': { summary: 'A page with a button that signs out' },
+  ...Object.fromEntries(
+    NOTEBOOK_PAGE_ROUTE_PATHS.map((path) => [
+      `GET ${path.replace(/:path.*/, '{path}')}`,
+      { summary: "Notebook 7's page, or a redirect to JupyterLab" },
+    ]),
+  ),
+  'GET /static/notebook/{file}': { summary: "Notebook 7's files" },
   'GET /lab/static/{file}': { summary: "JupyterLab's files" },
   'GET /lab/extensions/{file}': { summary: "The files of the operator's extensions" },
   'GET /lab/api/themes/{file}': { summary: 'The files of themes' },
@@ -397,8 +407,8 @@ const LAB: Descriptions = {
   'GET /lab/api/workspaces/{id}': { summary: 'One workspace' },
   'PUT /lab/api/workspaces/{id}': { summary: 'Save it', status: 204, body: LAB_WORKSPACE_SCHEMA },
   'DELETE /lab/api/workspaces/{id}': { summary: 'Delete it', status: 204 },
-  'GET /lab/api/translations': { summary: 'Only English' },
-  'GET /lab/api/translations/{locale}': { summary: 'Empty' },
+  'GET /lab/api/translations': { summary: 'The installed language packs' },
+  'GET /lab/api/translations/{locale}': { summary: 'The texts of one' },
   'GET /api/config/{section}': { summary: 'Empty' },
   'GET /api/nbconvert': { summary: 'The formats for exports' },
   'GET /nbconvert/{format}/{path}': {
@@ -428,7 +438,10 @@ const LAB: Descriptions = {
     query: ['state', 'path'],
     status: 303,
   },
-  'GET /lsp/status': { summary: 'No language servers' },
+  'GET /lsp/status': { summary: 'Your language servers, if jupyterlab-lsp is installed' },
+  'GET /nbos/extensions': {
+    summary: 'Why extensions do not work. Paths without a route go to your extension server',
+  },
   'GET /api/terminals': { summary: 'Your terminals' },
   'POST /api/terminals': {
     summary: 'Open a terminal; connect to `/terminals/websocket/NAME`',

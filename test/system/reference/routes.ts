@@ -5,6 +5,7 @@ import {
   httpApp,
 } from '../../../live/gateway/server/api/app.ts';
 import { JournalStreams } from '../../../live/gateway/server/api/journal-streams.ts';
+import { ExtensionProxy } from '../../../live/gateway/server/extensions/proxy.ts';
 import { OpenIdSignIn } from '../../../live/gateway/server/openid/sign-in.ts';
 import { assertAllDescribed } from './markdown.ts';
 import { ROUTE_SECTIONS, type RouteDescription } from './route-descriptions.ts';
@@ -32,6 +33,7 @@ export function registeredRoutes(): Map<string, Access> {
     jobs: unused,
     lab: unused,
     apps: unused,
+    extensionProxy: new ExtensionProxy(unused, unused),
     admission: unused,
     receiving: unused,
     signIn: new OpenIdSignIn({
