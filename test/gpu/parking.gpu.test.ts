@@ -146,7 +146,7 @@ onPretend(
   test,
   'a tensor is copied off the GPU once, and only after a cell that refers to it',
   async () => {
-    // After a cell that uses a variable or imports, all GPU memory is compared. A builtin is neither.
+    // All GPU memory is compared after a cell that uses a variable, but not after a builtin.
     await notebook.printed(`__import__('builtins').copied = ${DRIVER}.pretend_bytes_to_host`);
     const bytes = async (): Promise<number> => Number(await notebook.printed('print(copied())'));
     const before = await bytes();

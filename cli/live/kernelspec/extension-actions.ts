@@ -52,7 +52,7 @@ export function installExtension(given: ParsedArguments): void {
 /** Returns its folder, or null. The toolbar works without it, so a failure is only a warning. */
 function addServerExtension(given: ParsedArguments): string | null {
   const place = serverExtensionPlace(getString(given, 'prefix'));
-  let why = 'Jupyter was not found';
+  let why = "Jupyter's Python is not known";
   try {
     if (place !== undefined) installServerExtension(place);
     if (place !== undefined) return place.folder;

@@ -28,6 +28,8 @@ export interface ServerExtensionPlace {
 
 /** Asks the Python of `prefix`, or else that of the `jupyter` on the PATH. Undefined without Jupyter. */
 export function serverExtensionPlace(prefix: string | undefined): ServerExtensionPlace | undefined {
+  // Whoever names Jupyter's data directory expects no change outside it.
+  if (prefix === undefined && process.env['JUPYTER_DATA_DIR']) return undefined;
   const commands = (process.env['PATH'] ?? '')
     .split(delimiter)
     .map((each) => join(each, 'jupyter'));

@@ -13,6 +13,7 @@ import shutil
 import signal
 import sys
 import tempfile
+from collections.abc import Mapping
 from importlib.metadata import EntryPoint
 from pathlib import Path
 from queue import Empty
@@ -21,6 +22,7 @@ from typing import Any, ClassVar
 import zmq.asyncio
 from jupyter_client import AsyncKernelClient
 from jupyter_client.channels import AsyncZMQSocketChannel
+from jupyter_client.connect import KernelConnectionInfo
 from jupyter_client.provisioning import KernelProvisionerBase, KernelProvisionerFactory
 from jupyter_client.session import DELIM, Session
 from jupyter_core import paths
@@ -38,7 +40,7 @@ class KernelRelay:
 
     numbers = itertools.count(1)
 
-    def __init__(self, link: GatewayLink, connection: dict[str, Any]) -> None:
+    def __init__(self, link: GatewayLink, connection: Mapping[str, Any]) -> None:
         self.link = link
         self.number = next(self.numbers)
         self.connection = connection
@@ -159,7 +161,7 @@ class GatewayProvisioner(KernelProvisionerBase):
         self.connection_info = manager.get_connection_info()
         return {**kwargs, 'cmd': []}
 
-    async def launch_kernel(self, cmd: list[str], **kwargs: Any) -> dict[str, Any]:
+    async def launch_kernel(self, cmd: list[str], **kwargs: Any) -> KernelConnectionInfo:
         env = dict(kwargs.get('env') or os.environ).items() - self.first_environment.items()
         cwd = os.path.abspath(kwargs.get('cwd') or '.')
         request = {'spec': self.parent.kernel_name, 'cwd': cwd, 'env': dict(env)}

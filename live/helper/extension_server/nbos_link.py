@@ -37,7 +37,8 @@ class GatewayLink:
     def start(self, failures: dict[str, str]) -> None:
         """Call when the server answers requests. `failures` say why extensions did not load."""
         self.failures = failures
-        threading.Thread(target=self.loop.run_until_complete, args=[self.run()], daemon=True).start()
+        run = self.loop.run_until_complete
+        threading.Thread(target=run, args=[self.run()], daemon=True).start()
 
     def send(self, **message: Any) -> None:
         """Call only in the link's thread."""

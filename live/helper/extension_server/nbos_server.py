@@ -1,4 +1,4 @@
-"""Configures and runs Jupyter Server for extensions. The gateway keeps sign-in, files and terminals."""
+"""Runs Jupyter Server for extensions. The gateway keeps sign-in, files and terminals."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ class LoadFailures(logging.Handler):
 
 
 class TextNotebookHandler(APIHandler):
-    """Converts between a notebook and its text with jupytext. The gateway reads and writes files."""
+    """Converts notebooks to text and back with jupytext. The gateway reads and writes the files."""
 
     @web.authenticated
     def post(self) -> None:
@@ -80,8 +80,9 @@ def config_of(settings: dict[str, Any], http_socket: Path) -> Config:
             'identity_provider_class': OwnerIdentity, 'allow_root': True,
             'allow_remote_access': True, 'allow_origin': '*', 'disable_check_xsrf': True,
             'terminals_enabled': False,
-            # The gateway adds the policy that says who may frame these pages.
-            'tornado_settings': {'headers': {'Content-Security-Policy': 'frame-ancestors *'}},
+            # The gateway checks the origin of requests, and says who may frame these pages.
+            'tornado_settings': {
+                'xsrf_cookies': False, 'headers': {'Content-Security-Policy': 'frame-ancestors *'}},
             'jpserver_extensions': {
                 **dict.fromkeys(settings['modules'], True),
                 **dict.fromkeys(REPLACED + settings['leftOut'], False)}},

@@ -88,7 +88,8 @@ class Gateway:
         try:
             for place in places:
                 path = quote('/'.join([*place, marker.name]))
-                if (await self.request('GET', f'api/contents/{path}?content=0&whole=1')).code == 200:
+                answer = await self.request('GET', f'api/contents/{path}?content=0&whole=1')
+                if answer.code == 200:
                     return '/'.join(place)
             return None
         finally:

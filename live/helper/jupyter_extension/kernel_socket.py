@@ -30,7 +30,8 @@ class BinaryKernelConnection(BaseKernelWebsocketConnection):
     async def connect(self) -> None:
         self.task = asyncio.create_task(self.keep_connected())
 
-    def disconnect(self) -> None:
+    # Jupyter declares this as a coroutine, but calls it without awaiting it.
+    def disconnect(self) -> None:  # pyright: ignore[reportIncompatibleMethodOverride]
         if self.task is not None:
             self.task.cancel()
 

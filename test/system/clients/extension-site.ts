@@ -19,6 +19,8 @@ export const missingExtensions =
 /** Makes an environment of links, which a test may change, without the extensions that we leave out. */
 export function copyOfExtensions(prefix: string): string {
   execFileSync('cp', ['-as', EXTENSIONS, prefix]);
+  // Tornado serves no static file through a link.
+  execFileSync('cp', ['-a', '--remove-destination', join(EXTENSIONS, 'share'), prefix]);
   const leftOut = [
     'etc/jupyter/jupyter_server_config.d/jupyter_{collaboration,resource_usage}.json',
     'share/jupyter/labextensions/{@jupyter/*-extension,@jupyter-server}',

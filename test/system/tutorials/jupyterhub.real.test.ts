@@ -75,7 +75,7 @@ test.before(async () => {
   const env = { ...process.env, PATH: `${prefix}/bin:${process.env['PATH']}` };
   hub = spawn(`${prefix}/bin/python`, ['-m', 'jupyterhub'], { cwd: folder, env });
   hub.stdout!.resume();
-  hub.stderr!.on('data', (said) => (system.output = (system.output + said).slice(-20_000)));
+  hub.stderr!.on('data', (said) => (system.output = (system.output + said).slice(-4_000)));
   await system.untilAvailable(
     'the hub',
     async () => (await fetch(`${hubUrl}/hub/api/`)).ok,
@@ -93,12 +93,14 @@ test.after(async () => {
 
 async function signIn(user: string, path: string): Promise<Page> {
   const opened = await browser!.newPage();
-  opened.setDefaultTimeout(2 * WAIT_MS);
+  opened.setDefaultTimeout(WAIT_MS);
   await opened.goto(`${hubUrl}/hub/user-redirect/lab/tree/${path}`);
   await opened.getByLabel('Username').fill(user);
   await opened.getByLabel('Password').fill(SECRET);
   await opened.keyboard.press('Enter');
-  await kernelIsIdle(opened, 2 * WAIT_MS);
+  await kernelIsIdle(opened, WAIT_MS).catch(({ message }) =>
+    assert.unreachable(message + system.output),
+  );
   return opened;
 }
 
@@ -119,22 +121,26 @@ const ask = (user: string, method: string, path: string, body?: object): Promise
     ...(body && { body: JSON.stringify(body) }),
   });
 
-testWithPart(test, missingExtensions, 'the cells run, and the toolbar undoes one', async () => {
-  writeFileSync(join(homeOf('ann'), 'a.ipynb'), notebookOf(['']));
-  page = await signIn('ann', 'a.ipynb');
-  for (const { code, shown } of cells.slice(0, 2)) await run(code, shown);
-  await page.locator('.nbos-Indicator').click();
-  await page.locator('.lm-Menu-itemLabel').getByText(/^Undo/).first().click();
-  await page
-    .getByText(/as they were/)
-    .first()
-    .waitFor();
-  await run(cells[2]!.code, cells[2]!.shown);
-  assert.equal(
-    (await system.status()).kernels.map(({ user }) => user),
-    ['ann'],
-  );
-});
+testWithPart(
+  test,
+  missingExtensions,
+  'the cells run, and one is undone from its menu',
+  async () => {
+    writeFileSync(join(homeOf('ann'), 'a.ipynb'), notebookOf(['']));
+    page = await signIn('ann', 'a.ipynb');
+    for (const { code, shown } of cells.slice(0, 2)) await run(code, shown);
+    await page.locator('.nbos-Indicator').getByText('on demand').waitFor();
+    await page.locator('.jp-CodeCell .cm-content').nth(1).click({ button: 'right' });
+    await choose(page, 'Restore variables to before this cell');
+    await page.getByRole('dialog').getByText('Restored: answer').waitFor();
+    await page.locator('.jp-Dialog .jp-mod-accept').click();
+    await run(cells[2]!.code, cells[2]!.shown);
+    assert.equal(
+      (await system.status()).kernels.map(({ user }) => user),
+      ['ann'],
+    );
+  },
+);
 
 testWithPart(test, missingExtensions, 'an image widget is drawn', async () => {
   await run(`import base64, ipywidgets\nipywidgets.Image(value=base64.b64decode("${PIXEL}"))`);

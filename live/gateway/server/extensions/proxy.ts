@@ -58,7 +58,7 @@ export class ExtensionProxy {
   #pathOf({ url = '' }: IncomingMessage): string {
     const { prefix } = this.#servers;
     const path = withoutCredentials(new URL(url, 'http://gateway'));
-    // The server's own answers name its routes with the prefix, of which the base path is gone here.
+    // Addresses that the server has written have its prefix already, here without the base path.
     const own = `${prefix.slice(prefix.lastIndexOf('/'))}/`;
     return prefix + (path.startsWith(own) ? path.slice(own.length - 1) : path);
   }

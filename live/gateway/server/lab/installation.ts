@@ -111,7 +111,7 @@ export async function readLabInstallation(
   const pageConfig = { ...configured, disabledExtensions: disabled };
   const packs = await findInPackages(places, 'jupyterlab_language_pack_*/locale/*/LC_MESSAGES');
   const languagePacks = new Map(packs.map((path) => [basename(dirname(path)), path]));
-  // Notebook keeps the schemas of its settings among JupyterLab's, so both must be in one environment.
+  // Notebook keeps its settings' schemas among JupyterLab's, so both must be in one environment.
   const [script] = await findInPackages([share], 'notebook/static/main.*.js');
   const notebook = script ? { folder: dirname(script), main: basename(script) } : undefined;
   const optional = { server, needsServer, languagePacks, notebook };

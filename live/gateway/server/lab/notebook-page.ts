@@ -4,7 +4,7 @@ import type { ApiContext } from '../../http/responses.ts';
 import type { JupyterLabInstallation } from './installation.ts';
 
 /**
- * How a page of Notebook 7 differs from JupyterLab's, or a redirect to the page that suits the file.
+ * How a page of Notebook 7 differs from JupyterLab's, or a redirect to the file's own page.
  * Without Notebook 7, its links lead to JupyterLab.
  */
 export async function notebookPageOf(

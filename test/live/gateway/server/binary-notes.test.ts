@@ -17,7 +17,7 @@ function spoken(): (type: string, parent: string, widget?: string, binary?: bool
     return framing.encode('iopub', said).map(({ data, binary: isBinary }) => {
       assert.not(isBinary);
       const { header: got, parent_header, content: shown } = JSON.parse(data.toString());
-      if (got.msg_type === 'stream') assert.match(shown.text, /"npx nbos kernelspec install"/);
+      if (got.msg_type === 'stream') assert.match(shown.text, /"nbos extension install"/);
       return `${got.msg_type} under ${parent_header.msg_id}`;
     });
   };
