@@ -1,4 +1,5 @@
 import type { JupyterMessage } from '../../../protocol/jupyter/message.ts';
+import { type OwnError, ownErrorMetadata } from '../../../protocol/jupyter/own-errors.ts';
 import type { MessageDelivery } from '../delivery/delivery.ts';
 import { buildResponseMessage } from '../delivery/jupyter-replies.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
@@ -48,7 +49,7 @@ export class RefusedCellResponder {
         kernel,
         buildResponseMessage('error', kernel.id, header, JSON.stringify(error)),
       );
-      this.#reply(kernel, link, header, { status: 'error', ...error });
+      this.#reply(kernel, link, header, { status: 'error', ...error }, 'aborted');
     };
     if (!stops || this.#held.has(link)) {
       answer();
@@ -80,9 +81,21 @@ export class RefusedCellResponder {
     this.#reply(kernel, link, header, { status: 'aborted' });
   }
 
-  #reply(kernel: LiveKernel, link: AttachedClient, header: Uint8Array, fields: object): void {
+  #reply(
+    kernel: LiveKernel,
+    link: AttachedClient,
+    header: Uint8Array,
+    fields: object,
+    error?: OwnError,
+  ): void {
     const content = JSON.stringify({ execution_count: kernel.cellQueue.count, ...fields });
-    const reply = buildResponseMessage('execute_reply', kernel.id, header, content);
+    const reply = buildResponseMessage(
+      'execute_reply',
+      kernel.id,
+      header,
+      content,
+      ownErrorMetadata(error),
+    );
     this.#delivery.answer(kernel, { link, session: link.session }, 'shell', reply);
     this.#delivery.idle(kernel, link, header);
   }
