@@ -132,15 +132,17 @@ export class JournalReplay {
     this.policy = policy;
     const { snapshot } = start;
     const config = resolveRecordedConfig(start.config);
+    // Every gateway that knows GPU memory records its decisions.
+    this.isSimulated = start.hasDecisions === undefined;
+    // Only the simulator spreads a job over several hosts.
+    const options = { facts: true, spreads: this.isSimulated };
     this.core =
       snapshot === undefined
-        ? SchedulerCore.create(config, policy, { facts: true })
-        : SchedulerCore.restore(snapshot, config, policy, { facts: true });
+        ? SchedulerCore.create(config, policy, options)
+        : SchedulerCore.restore(snapshot, config, policy, options);
     this.samples = new GpuTimeSampler(this.core.state);
     this.gpuMemory = new GpuMemoryCollector(this.core.state);
     this.#parkings = new ParkingChangeDetector(this.core.state);
-    // Every gateway that knows GPU memory records its decisions.
-    this.isSimulated = start.hasDecisions === undefined;
     this.#hasOutcomes = !this.isSimulated && start.v >= WITH_OUTCOMES;
   }
 
