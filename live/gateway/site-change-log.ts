@@ -52,13 +52,13 @@ export class SiteChangeLog {
     return this.#changes.at(-1)?.at ?? 0;
   }
 
-  /** Oldest first. Who is no administrator sees only the changes of her own account. */
+  /** Oldest first. An ordinary user sees only the changes to her own account. */
   seenBy({ id, admin }: User): SiteChange[] {
     if (admin) return this.#changes;
     const own = this.#changes.filter(
       ({ action, subject }) => SITE_CHANGES[action].of === 'user' && subject === id,
     );
-    // Before a release, the name was somebody else's.
+    // Changes from before the user name was released are about its previous owner.
     return own.slice(own.findLastIndex(({ action }) => action === 'release-name') + 1);
   }
 }

@@ -265,7 +265,8 @@ export class HostGpuAccess implements GpuAccessControl {
         if (owner === undefined) outsiders.push(describeExternalProcess(Number(pid), path, mb));
         else heldMb.set(owner.id, (heldMb.get(owner.id) ?? 0) + mb);
       }
-      // A process without a context may have no size. What it holds then counts as outside memory.
+      // nvidia-smi may give no size for a process without a CUDA context. Its memory then counts as
+      // that of a process outside NotebookOS.
       const unsized = listed.filter(([, , mb]) => mb?.includes('N/A')).length;
       const hasUnsizedKernel = [...heldMb.values()].includes(0);
       if (unsized > 0 && (unsized === listed.length || hasUnsizedKernel))

@@ -297,7 +297,7 @@ export interface ApplyResult {
    * are any, nothing was loaded, and the process must be replaced.
    */
   outdated?: readonly string[];
-  /** A module has newer code than the state was made with. A further edit would outdate it. */
+  /** A module was imported after an edit. If its file is edited again, this process is outdated. */
   hasEditedModules?: true;
   /**
    * Only with `isSuccessor`: the variables in `failed` that would not load for a later cell either.

@@ -10,7 +10,6 @@ import type {
   StateUnit,
 } from '../../protocol/log/entries.ts';
 import { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
-import { withoutLeftovers } from '../../protocol/log/reasons-to-keep-process.ts';
 import {
   fileBlobsOf,
   inlineBytes,
@@ -166,7 +165,7 @@ export class ReplicaStateTable {
     const { units, meta, condition } = this.#log;
     if (meta?.sessionType === JOB_SESSION_ID) return '';
     if (meta !== undefined && meta.language !== 'python') return ALL_VARIABLES_LOST_TEXT;
-    const isLost = new Set(withoutLeftovers(condition).unreplicated.map(({ name }) => name));
+    const isLost = new Set(condition.unreplicated.map(({ name }) => name));
     const isModule = ({ kind }: StateUnit): boolean => kind === 'modules';
     const all = [...units.values()].sort((a, b) => Number(isModule(a)) - Number(isModule(b)));
     const kept = all

@@ -35,7 +35,7 @@ import type { WorkspaceEntry } from './workspace.ts';
 const TYPE = z.enum(['notebook', 'file', 'directory']);
 const FORMAT = z.enum(['json', 'text', 'base64']);
 const SHA256 = z.string().regex(/^[0-9a-f]{64}$/);
-/** Not in Jupyter's field `message`, which the classic notebook shows as a failed validation. */
+/** Sent as `nbos_merged`. The classic notebook would show a `message` as a failed validation. */
 const MERGED_TEXT =
   'The file differs from what was sent, because it was merged with the changes since this copy ' +
   'was read. To replace the file, remove metadata.nbos_reader from the content and save again.';

@@ -36,7 +36,7 @@ export const UNIX_LOGIN_LABEL = 'Unix account';
 const VOUCHERS: readonly string[] = ['jupyterhub', 'openid', UNIX_LOGIN_LABEL];
 /** user, expiry, signature, and in a browser's cookie the id of its login */
 const COOKIE = /^([^~]+)~(\d{1,16})~([0-9a-f]{64})(?:~([0-9a-f]{16}))?$/;
-/** When more of a token's cookies than this are signed out and unexpired, all its cookies end. */
+/** The most signed-out cookies that are remembered for a token. Beyond that, all its cookies end. */
 const MAX_SIGNED_OUT = 100;
 
 interface StoredToken {

@@ -107,7 +107,7 @@ def sentences(losses: Iterable[Loss]) -> list[str]:
 
 
 def as_code(subjects: list[str]) -> str:
-    """A last subject that is a phrase gets an "and", or it would seem to explain the others."""
+    """Puts "and" before a last subject of several words, which would read as an explanation."""
     *others, last = [each if ' ' in each else f'`{each}`' for each in subjects]
     if ' ' in last and 0 < len(others) < MAX_NAMED:
         return f'{", ".join(others)} and {last}'

@@ -41,7 +41,7 @@ class Problems:
 
     @staticmethod
     def forget_loading_of(keys: Collection[str]) -> None:
-        """What a standby lacked of a unit's earlier version is no loss once that is replaced."""
+        """Forgets the losses from loading a unit's earlier version, once a newer one replaces it."""
         for key in keys:
             Problems.unrestored.pop(key, None)
         for loss, sources in list(Problems.sources.items()):

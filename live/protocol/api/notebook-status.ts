@@ -89,7 +89,7 @@ export type NotebookControlReply =
 export interface ProcessCrash {
   /** how the process has died */
   exit: string;
-  /** what it had that was not saved */
+  /** the process's state that was not saved */
   lost: string[];
 }
 
@@ -158,7 +158,7 @@ export interface NotebookStatus {
     caveats?: string[];
     /** everything that a forced hibernation would lose, except leftovers; omitted if nothing */
     losses?: string[];
-    /** what running a cell again makes again, such as an autograd graph; omitted if nothing */
+    /** the values that rerunning a cell recreates, such as an autograd graph; omitted if none */
     leftovers?: string[];
     /** whether the variables are safely saved; omitted by gateways of version 0.2 */
     saving?: SavingStatus;

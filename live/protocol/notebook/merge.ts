@@ -28,6 +28,8 @@ export interface MergedCell {
   mineAt?: number;
   /** whether this is the file's version of a cell that both authors have edited */
   isConflict?: boolean;
+  /** whether one author has deleted the cell, and it stays because the other has edited it */
+  outlivesDeletion?: true;
 }
 
 export interface MergedNotebook {
@@ -130,7 +132,7 @@ function pairVersions(mine: Version[], theirs: Version[], isBaseUnknown: boolean
  * them, or if other swaps force them to.
  */
 function withMovesOfBoth(mine: readonly Version[]): Version[] {
-  // A cell that both have added counts as if it had been behind its predecessor.
+  // A cell that both authors have added has no rank in the base, so it takes its predecessor's.
   let rank = -1;
   const ranks = new Map(mine.map((each) => [each, (rank = each.baseAt ?? rank)]));
   const order: Version[] = [];
@@ -177,12 +179,16 @@ function inOrderOfRuns(mine: readonly Version[], theirs: readonly Version[]): Me
   const theirCounts = nextCounts(theirs);
   const cells: MergedCell[] = [];
   let taken = 0;
-  for (const [index, { cell, at }] of mine.entries()) {
+  for (const [index, own] of mine.entries()) {
     while ((theirCounts[taken] ?? Infinity) < (myCounts[index] ?? Infinity))
-      cells.push({ cell: theirs[taken++]!.cell });
-    cells.push({ cell, mineAt: at });
+      cells.push(cellOfOneAuthor(theirs[taken++]!));
+    cells.push({ ...cellOfOneAuthor(own), mineAt: own.at });
   }
-  return [...cells, ...theirs.slice(taken).map(({ cell }) => ({ cell }))];
+  return [...cells, ...theirs.slice(taken).map(cellOfOneAuthor)];
+}
+
+function cellOfOneAuthor({ cell, baseAt, outline }: Version): MergedCell {
+  return baseAt === undefined || outline.isEmpty ? { cell } : { cell, outlivesDeletion: true };
 }
 
 /** For each cell its execution count, or else that of the next cell which has run. */

@@ -24,9 +24,10 @@ class Echo(web.RequestHandler):
         self.finish(json.dumps(seen))
 class Grade(web.RequestHandler):
     async def post(self):
-        notebook = nbformat.v4.new_notebook(cells=[nbformat.v4.new_code_cell(json.loads(self.request.body)['code'])])
+        cell = nbformat.v4.new_code_cell(json.loads(self.request.body)['code'])
+        notebook = nbformat.v4.new_notebook(cells=[cell])
         try:
-            await nbclient.NotebookClient(notebook, timeout=10, kernel_name='python3').async_execute()
+            await nbclient.NotebookClient(notebook, timeout=10).async_execute()
             self.finish({'outputs': notebook.cells[0].outputs})
         except Exception as error:
             self.finish({'error': type(error).__name__})
@@ -95,8 +96,9 @@ check('no other user can open its sockets', async () => {
   await asAnn('/hello/');
   const tryAll = `python -c "
 import socket
-paths = {row.split()[-1] for row in open('/proc/net/unix') if '/nbos-6553' in row or 'server-proxy' in row}
-print(sum(socket.socket(socket.AF_UNIX).connect_ex(path) == 0 for path in paths if '65537' not in path))"`;
+rows = open('/proc/net/unix')
+paths = {row.split()[-1] for row in rows if '/nbos-65536' in row or 'server-proxy' in row}
+print(sum(socket.socket(socket.AF_UNIX).connect_ex(path) == 0 for path in paths))"`;
   assert.equal([site.shell('ann', tryAll), site.shell('bob', tryAll)], ['2\n', '0\n']);
   assert.is((await asAnn('/exposed/')).status, 403);
 });

@@ -89,8 +89,8 @@ export async function buildKernelLaunch(
 }
 
 /**
- * Jupyter's tools search only `sys.prefix`, which is the user's layer. Folders named here come before
- * all others, so the user's own are named too, and first.
+ * Makes Jupyter's tools search the operator's environment too, since `sys.prefix` is the user's.
+ * Folders in these variables take precedence, so the user's own folders are listed first.
  */
 function addJupyterFolders(env: Record<string, string>, prefixes: readonly string[]): void {
   const home = env['HOME'] ?? '/';

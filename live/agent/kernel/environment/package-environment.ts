@@ -64,8 +64,9 @@ const SCRIPT_BYTES = 4_096;
 /** Jupyter searches these without being told. */
 const SYSTEM_PREFIXES = ['/usr', '/usr/local'];
 /**
- * What libraries look for below `sys.prefix`. pip installs nothing into these, so links will do.
- * It does into Jupyter's folders, which are therefore named in the environment.
+ * Paths that libraries look for below `sys.prefix`. The user's environment links them to the
+ * operator's, which is safe because pip installs nothing there. pip does install into Jupyter's
+ * folders, so those are passed in JUPYTER_PATH and JUPYTER_CONFIG_PATH instead.
  */
 const FOUND_BY_PREFIX = [
   'pip.conf',
@@ -132,7 +133,7 @@ async function makePlace(
   return { ...place, below: base.prefix };
 }
 
-/** Leaves alone what the user has put there herself. */
+/** Links those paths from `prefix` to `base`, except the ones that the user has made herself. */
 async function linkFoundByPrefix(prefix: string, base: string): Promise<void> {
   for (const name of FOUND_BY_PREFIX) {
     const [own, shared] = [join(prefix, name), join(base, name)];

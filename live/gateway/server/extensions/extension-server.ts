@@ -18,6 +18,7 @@ const START_MS = 120_000;
 /** How long it waits if the job waits for something other than its own process. */
 const BLOCKED_MS = 10_000;
 const RECONNECT_MS = 250;
+const MAX_RECONNECT_MS = 5_000;
 /** Each connection needs a bridge process on the host, which allows 32 per kernel. */
 const MAX_CONNECTIONS = 12;
 const IDLE_CONNECTION_MS = 30_000;
@@ -49,6 +50,8 @@ export class ExtensionServer {
   readonly #waiters = new ConditionWaiters();
   readonly #closed = new AbortController();
   #kernels: LinkedKernels | undefined;
+  /** when the server last sent a message, or else when this object was made */
+  #linkedAt = Date.now();
 
   constructor(job: JobRunner, parts: ExtensionServerDependencies) {
     this.job = job;
@@ -98,7 +101,9 @@ export class ExtensionServer {
           this.#parts.log.debug({ err, job: this.job.record.id }, 'no link to an extension server'),
         );
       this.#waiters.changed();
-      await sleep(RECONNECT_MS, undefined, { ref: false });
+      // Ask a host that is away less and less often.
+      const pauseMs = Math.min(MAX_RECONNECT_MS, RECONNECT_MS + (Date.now() - this.#linkedAt) / 20);
+      await sleep(pauseMs, undefined, { ref: false });
     }
     this.#waiters.changed();
   }
@@ -141,6 +146,7 @@ export class ExtensionServer {
   }
 
   #receive(message: ServerMessage, kernels: LinkedKernels): void {
+    this.#linkedAt = Date.now();
     if (message.t === 'ready') {
       this.failures = message.failures;
       this.#waiters.changed();

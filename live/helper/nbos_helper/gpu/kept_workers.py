@@ -11,7 +11,7 @@ from ..problems import noting
 from .checkpointer import read
 from .numbering import LEASED
 
-# An entry among the arguments of joblib's executor, which then match no call's arguments.
+# A key added to the stored arguments of joblib's executor, so that the next call replaces it.
 OUTDATED = 'nbos: other GPUs'
 # The fork servers that were replaced. Each ends with the last of its workers.
 RETIRED: set[int] = set()
@@ -34,7 +34,7 @@ def has_other_gpus(pid: int) -> bool:
 
 
 def replace_fork_server(server: Any) -> None:
-    """Workers inherit the server's environment. The next one starts a new server."""
+    """Retires a fork server that has other GPUs, because its workers inherit its environment."""
     for pid in list(RETIRED):
         with contextlib.suppress(ChildProcessError):
             if os.waitpid(pid, os.WNOHANG)[0] == 0:

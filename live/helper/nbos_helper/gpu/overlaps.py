@@ -36,7 +36,7 @@ def ranges_of_array(array: Any) -> list[GpuRange]:
 
 
 def overlapping(ranges: Iterable[tuple[str, list[GpuRange]]]) -> Iterator[tuple[str, str]]:
-    """Pairs of the names whose ranges overlap. Equal ranges are one object, and stay that."""
+    """Pairs of names whose ranges overlap. Equal ranges are one object, which is saved as one."""
     holders = {each: name for name, all_ranges in ranges for each in all_ranges}
     if not any(each.is_borrowed for each in holders):
         return

@@ -111,7 +111,7 @@ class LastTraceback:
         if self.is_in_use or not self.holds_memory or not CARDS.lease or only_looks(code):
             return False
         # Neighbours give way to an allocation at no loss, so their memory counts as free.
-        # The agent's answer comes first, because it waits for those that are giving way already.
+        # Ask the agent before reading the free memory: it waits for neighbours being parked.
         return neighbours_bytes() + CARDS.free_bytes() < self.held_bytes + self.other_bytes
 
     def release(self, why: str) -> None:

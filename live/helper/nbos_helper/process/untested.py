@@ -49,7 +49,7 @@ class Untested:
     # The used ones that a cell can have called, and has not only imported.
     called: set[str] = set()
     # The modules of import statements that have not succeeded yet, such as one inside a function.
-    # The package does not tell: a failed `import google.colab` leaves `google`, which protobuf has.
+    # Whole module names are kept, since a failed `import google.colab` leaves protobuf's `google`.
     expected: set[str] = set()
     # The user's modules whose globals this process has searched.
     searched: set[str] = set()

@@ -28,7 +28,7 @@ LAG = 'the saved state lags: '
 GRACE_SECONDS = 0.05
 # After a slow save, a cell tries to save only this share of the usual amount of GPU state.
 SLOW_SAVE_SHARE = 1 / 8
-# A cell compares the GPU state that it has not named if all fits into this share of its budget.
+# GPU state that a cell has not named is compared at once if it fits into this share of the budget.
 UNNAMED_SHARE = 1 / 4
 SCALARS = (int, float, str, bool, bytes, type(None))
 

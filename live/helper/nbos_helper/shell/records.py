@@ -424,7 +424,7 @@ def apply_update(update):
         update_modules()
         # An imported module whose reload was refused has different code than in the executor.
         stale = sorted(IMPORT_GUARD.refused.keys() & sys.modules.keys() - known_stale)
-        # So has one whose code is neither the state's nor that in its file.
+        # A module is stale too if its code matches neither the saved state nor its file.
         unlike = set() if update.get('keepsExcluded') else Sources.unlike_saved()
         stale += sorted(imported.intersection(unlike, Sources.edited_on_disk() if unlike else ()))
         if stale and not update.get('keepsExcluded'):

@@ -18,6 +18,7 @@ import {
   isolatedForMs,
 } from '../../../../live/agent/supervisor/isolation-fence.ts';
 import type { Delta } from '../../../../live/protocol/log/entries.ts';
+import { pinsToFields } from '../../../../live/protocol/log/reasons-to-keep-process.ts';
 import { fixedGracePeriod } from '../../../../live/protocol/log/silent-host-grace.ts';
 import {
   diffStateUnits,
@@ -95,6 +96,18 @@ test('variables of a kernel that are small one by one do not make its log large'
   assert.is(files.length, 11);
   assert.is(table.log.units.size, 20);
   for (const file of made) rmSync(file, { force: true });
+});
+
+test('a lost cell does not list a leftover that became a placeholder as kept', () => {
+  const limits = { undoStates: 0, undoMb: 0, entryBytes: 1, tableBytes: 1, mostTableBytes: 1 };
+  const table = new ReplicaStateTable({ ...limits, kernel: 'k', blobs: {} as HostBlobStore });
+  const delta = deltaOf({
+    units: ['batches', 'x'].map((name) => unitOf(name, 1, '1')),
+    unreplicated: [{ name: 'batches', reason: 'an iterator' }],
+    ...pinsToFields([{ kind: 'loader', variable: 'batches', reason: 'an iterator' }]),
+  });
+  table.log.apply(1, { v: 1, type: 'state', epoch: 0, delta });
+  assert.match(table.survivors(), /^Kept, .*: x\.$/);
 });
 
 test('a lost cell names what is lost first, and own data before modules and outputs', () => {

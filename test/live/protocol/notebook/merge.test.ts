@@ -68,6 +68,21 @@ function withSources(text: string): ContentsNotebook {
   return notebook([...text.matchAll(/(\S+)=(\S*)/g)].map(([, id, source]) => cell(id!, source)));
 }
 
+test('a cell that outlives its deletion is marked, and a new cell is not', () => {
+  const base = fingerprintNotebook(withSources('a=1 b=2'), digest);
+  const [joined, edited] = [withSources('n=1+2'), withSources('a=3 b=2')];
+  for (const [mine, theirs] of [
+    [joined, edited],
+    [edited, joined],
+  ] as const) {
+    const { cells } = mergeNotebooks({ base, mine, theirs, digest, newId: () => '01234567' });
+    assert.equal(
+      cells.flatMap(({ cell, outlivesDeletion }) => (outlivesDeletion ? cell.source : [])),
+      ['3'],
+    );
+  }
+});
+
 const IDENTITIES = {
   'keeps a copy of a cell that both have edited': ['a=1 t=t', 'a=2 t=t n=1', 'a=3 t=t', '2,3,t,1'],
   'keeps once an empty cell that both have filled': ['a=1 e=', 'a=1 e=x', 'a=1 e=x n=', '1,x,'],

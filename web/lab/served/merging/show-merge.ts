@@ -21,7 +21,8 @@ export function showMerge(
     executionState === 'running' ? at : [],
   );
   const shown = withCellAt(editedAt, mine, merged);
-  // Output can be fetched again, but keys that reach no editor would act as commands.
+  // Moving a cell replaces its widget. The edited cell is the first to stay in place, because keys
+  // that reach no editor would act as commands. A running cell's output can be fetched again.
   applyMerge(model, mine, shown, [editedAt, ...running, activeAt]);
   const now = [...model.cells];
   const placeOf = (at: number): number => shown.cells.findIndex(({ mineAt }) => mineAt === at);
@@ -34,8 +35,13 @@ export function showMerge(
   if (panel && isRemade(editedAt)) panel.content.mode = 'edit';
   const hasConflict = merged.cells.some(({ isConflict }) => isConflict);
   model.dirty = wasDirty || hasConflict;
-  if (!hasConflict) return;
   const name = path.split('/').at(-1);
+  const revivedAt = shown.cells.findIndex(({ outlivesDeletion }) => outlivesDeletion);
+  if (revivedAt >= 0) {
+    const text = `Cell ${revivedAt + 1} of ${name} was edited while it was deleted or joined elsewhere. It stays, so look for repeated lines.`;
+    lab.Notification.warning(text, { autoClose: false });
+  }
+  if (!hasConflict) return;
   const text = `Somebody else has edited the same cell of ${name}. Their version is below yours, tagged ${CONFLICT_TAG}.`;
   lab.Notification.warning(text, { autoClose: false });
 }
