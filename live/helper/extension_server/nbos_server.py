@@ -87,6 +87,8 @@ def config_of(settings: dict[str, Any], http_socket: Path) -> Config:
                 **dict.fromkeys(settings['modules'], True),
                 **dict.fromkeys(REPLACED + settings['leftOut'], False)}},
         'IdentityProvider': {'token': '', 'username': settings['user']},
+        # Voila leaves its kernel behind if its page has not finished loading.
+        'MappingKernelManager': {'cull_idle_timeout': 120, 'cull_interval': 30},
         'GatewayClient': {'url': ''},
         'LanguageServerManager': {'virtual_documents_dir': settings['virtualDocuments']},
     })

@@ -2,15 +2,43 @@
 
 from __future__ import annotations
 
+import contextlib
+import fcntl
 import json
+import os
+import shutil
 import subprocess
 import sys
+import tempfile
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 # Prints how many of the packages in its arguments are installed. Fails if the first is not.
 COUNT_PACKAGES = ('import importlib.util as u, sys; n = [bool(u.find_spec(a)) for a in '
                   'sys.argv[1:]]; print(sum(n)); sys.exit(not n[0])')
+
+
+@contextlib.contextmanager
+def folder() -> Iterator[str]:
+    """A private directory, locked while in use. Removes those that killed servers have left."""
+    # TMPDIR may be too long for the path of a socket.
+    parent, prefix = '/tmp', f'nbos-extensions-{os.getuid()}-'
+    for settings in Path(parent).glob(f'{prefix}*/settings.json'):
+        with contextlib.suppress(OSError), locked(settings.parent):
+            shutil.rmtree(settings.parent)
+    with tempfile.TemporaryDirectory('', prefix, parent) as path, locked(Path(path)):
+        yield path
+
+
+@contextlib.contextmanager
+def locked(directory: Path) -> Iterator[None]:
+    handle = os.open(directory, os.O_DIRECTORY | os.O_NOFOLLOW)
+    try:
+        fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        yield
+    finally:
+        os.close(handle)
 
 
 def count_packages(python: str, packages: list[str]) -> int:

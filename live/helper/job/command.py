@@ -18,7 +18,6 @@ import signal
 import struct
 import subprocess
 import sys
-import tempfile
 import termios
 import threading
 import time
@@ -154,9 +153,8 @@ class Command:
         os.set_blocking(self.stdin, False)
         words = words_of(self.job)
         if server := self.job['extensionServer']:
-            # TMPDIR may be too long for the path of a socket.
-            folder = self.cleanup.enter_context(tempfile.TemporaryDirectory('', 'nbos-', '/tmp'))
-            words = load(server['sources']['prepare.py'])['command_for'](server, folder)
+            prepare = load(server['sources']['prepare.py'])
+            words = prepare['command_for'](server, self.cleanup.enter_context(prepare['folder']()))
         env = environment_of(self.job, self.order)
         if self.shell and self.job['isLogin']:
             words = self.shell.log_in(shutil.which(words[0]) or words[0], env)

@@ -52,7 +52,13 @@ def export(nbconvert: Any, format: str, sanitize: bool, path: str) -> bytes:
     options = {'sanitize_html': sanitize} if format in ('html', 'slides') else {}
     name = Path(path).stem
     given = {'output_files_dir': f'{name}_files', 'unique_key': 'output'}
-    document, resources = nbconvert.get_exporter(format)(**options).from_filename(path, given)
+    exporter = nbconvert.get_exporter(format)(**options)
+    if path.endswith('.ipynb'):
+        document, resources = exporter.from_filename(path, given)
+    else:
+        notebook = importlib.import_module('jupytext').read(path)
+        about = {'name': name, 'path': os.path.dirname(path)}
+        document, resources = exporter.from_notebook_node(notebook, {**given, 'metadata': about})
     content = document if isinstance(document, bytes) else document.encode(errors='replace')
     extension = resources['output_extension']
     if resources.get('outputs') and extension != '.pdf':
@@ -130,12 +136,14 @@ def pull(nbgitpuller: Any, repo: str, folder: str, branch: str) -> bytes:
 
 
 def main(source: str, package: str, arguments: str, *others: str) -> None:
-    if importlib.util.find_spec(package) is None:
+    is_text = not json.loads(arguments).get('path', '.ipynb').endswith('.ipynb')
+    needed = [package, 'jupytext'] if is_text else [package]
+    if absent := next((each for each in needed if importlib.util.find_spec(each) is None), None):
         for at, python in enumerate(others):
             with contextlib.suppress(OSError):
                 os.execv(python, [
                     python, '-I', '-c', source, source, package, arguments, *others[at + 1:]])
-        explain(f'{package} is not installed. Run this in a terminal: pip install {package}')
+        explain(f'{absent} is not installed. Run this in a terminal: pip install {absent}')
     # jsonschema imports this optional package for a format that notebooks do not use. That import
     # takes longer than the rest of an export.
     hidden: Any = None

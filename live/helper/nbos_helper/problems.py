@@ -41,7 +41,7 @@ class Problems:
 
     @staticmethod
     def forget_loading_of(keys: Collection[str]) -> None:
-        """Forgets the losses from loading a unit's earlier version, once a newer one replaces it."""
+        """Forgets the losses from loading a unit's earlier version, once that is replaced."""
         for key in keys:
             Problems.unrestored.pop(key, None)
         for loss, sources in list(Problems.sources.items()):

@@ -7,7 +7,7 @@ import { type ExtensionSite, runCommand } from './extension-site.ts';
 import { choose, kernelIsIdle } from './lab-page.ts';
 import { notebookOf, WAIT_MS } from './served-site.ts';
 
-/** One row of the manual's table of extensions, with the test that proves it. */
+/ One row of the manual's table of extensions, with the test that proves it. */;
 export interface ExtensionCheck {
   extension: string;
   tested: string;
@@ -67,7 +67,7 @@ function gradedCell(id: string, source: string, nbgrader: object): object {
   return { cell_type: 'code', execution_count: null, outputs: [], source, metadata };
 }
 
-/** Its second test passes only in a kernel of the scheduler, without the teacher's secret. */
+/ Its second test passes only in a kernel of the scheduler, without the teacher's secret. */;
 const ASSIGNMENT = notebookOf([
   gradedCell(
     'answer',
@@ -143,7 +143,7 @@ async function nbgraderRound(site: ExtensionSite): Promise<void> {
   );
 }
 
-/** A web server that jupyter-server-proxy launches, on a private socket or on a port. */
+/ A web server that jupyter-server-proxy launches, on a private socket or on a port. */;
 export const LAUNCHED_PROGRAMS = `
 import sys
 serve = '''import http.server, os, socketserver, sys
@@ -168,7 +168,7 @@ async function launchProgram(site: ExtensionSite): Promise<void> {
   await page.frameLocator('.jp-ServerProxy iframe').getByText('hello from 61002').waitFor();
   const origins = page.frames().map((frame) => new URL(frame.url()).origin);
   assert.is(new Set(origins).size, 2, 'the program has an origin of its own');
-  await page.goto(`${site.system.url}/exposed/`);
+  await page.goto(`${site.system.url}/hub/user-redirect/exposed/`);
   await page.getByText('exposed was not started, because every user').waitFor();
 }
 
@@ -218,6 +218,8 @@ async function useSimplePage(site: ExtensionSite): Promise<void> {
   await page.getByText('result 42').waitFor();
   site.put('ann', 'simple.ipynb', notebookOf(['print("result", 6 * 7)', 'from_an_agent']));
   await page.getByText('from_an_agent').waitFor();
+  await tree.goto(`${site.system.url}/hub/user-redirect/notebooks/simple.ipynb`);
+  assert.is(tree.url(), page.url());
 }
 
 async function openScript(site: ExtensionSite): Promise<void> {
@@ -237,6 +239,9 @@ async function openScript(site: ExtensionSite): Promise<void> {
   const saved = async () =>
     site.read('ann', 'script.py').endsWith('# %%\nbase = 7\n\n# %%\nprint("result", base * 7)\n');
   await site.system.until('the script is saved', saved);
+  const headers = { authorization: `token ${site.tokenOf('ann')}` };
+  const exported = await fetch(`${site.system.url}/nbconvert/markdown/ann/script.py`, { headers });
+  assert.match(await exported.text(), '```python\nbase = 7\n```');
   await runCommand(page, 'Pair with ipynb');
   await page.getByText('saving updates only this file').waitFor();
   assert.not.ok(existsSync(join(site.homeOf('ann'), 'script.ipynb')));
@@ -246,7 +251,7 @@ async function showDashboard(site: ExtensionSite): Promise<void> {
   const code = 'import ipywidgets\nprint("result", 6 * 7)\nipywidgets.IntSlider(17)';
   site.put('ann', 'board.ipynb', notebookOf([code]));
   const page = await site.signIn('ann', 'tree');
-  await page.goto(`${site.system.url}/voila/render/ann/board.ipynb`);
+  await page.goto(`${site.system.url}/hub/user-redirect/voila/render/board.ipynb`);
   await page.getByText('result 42').waitFor();
   await page.locator('.widget-readout').getByText('17').waitFor();
 }
@@ -318,7 +323,7 @@ export const EXTENSION_CHECKS: ExtensionCheck[] = [
   {
     extension: 'jupytext',
     tested:
-      'opens, runs and saves a `.py` file as a notebook. **Paired notebooks do not work**, and the page says so',
+      'opens, runs, saves and exports a `.py` file as a notebook. Paired notebooks do not work, and the page says so',
     run: openScript,
   },
   { extension: 'voila', tested: 'works: a dashboard with a widget', run: showDashboard },
@@ -330,12 +335,12 @@ export const EXTENSION_CHECKS: ExtensionCheck[] = [
   },
   {
     extension: 'jupyter-collaboration',
-    tested: '**left out**: it would erase merged changes',
+    tested: 'left out: it would erase merged changes',
     run: isLeftOut('@jupyter/docprovider-extension', 'real-time'),
   },
   {
     extension: 'jupyter-resource-usage',
-    tested: "**left out**: its figures would not be the kernels'",
+    tested: "left out: its figures would not be the kernels'",
     run: isLeftOut('@jupyter-server/resource-usage', 'it would show'),
   },
 ];

@@ -45,7 +45,8 @@ test.before(async () => {
   site.put('ann', 'own/mine.py', OWN_EXTENSION);
   const enable = `sys.path.append('${site.homeOf('ann')}/own')\nimport mine\nfrom jupyter_server.serverapp import ServerApp\nload = ServerApp.load_server_extensions\nServerApp.load_server_extensions = lambda app: (load(app), mine._load_jupyter_server_extension(app))`;
   site.put('ann', '.jupyter/jupyter_server_config.py', `${LAUNCHED_PROGRAMS}\n${enable}\n`);
-  await site.open(['--python', join(EXTENSIONS, 'bin/python'), '--gpus-per-host', '1']);
+  const python = join(EXTENSIONS, 'bin/python');
+  await site.open(['--python', python, '--gpus-per-host', '1', '--restart-gateway']);
   await site.ask('ann', 'PUT', '/nbos/secrets/HF_TOKEN', { value: SECRET });
 });
 test.after(() => site?.stop());
@@ -129,6 +130,22 @@ check('its kernel has no secret, and waiting for a GPU is no timeout and no outp
   assert.equal(await grade('# nbos: gpus=64\n1'), { error: 'DeadKernelError' });
   assert.equal(await grade('import time; time.sleep(600)'), { error: 'CellTimeoutError' });
 });
+
+check("a program's page reloads after a restart of the gateway", () =>
+  site.check(async () => {
+    const page = await site.signIn('ann', 'tree');
+    await page.goto(`${site.system.url}/hello/`);
+    await page.getByText('hello from').waitFor();
+    const address = page.url();
+    const before = await site.extensionServers('ann');
+    await site.system.restartGateway();
+    await site.system.untilAvailable('the page loads', async () =>
+      (await page.goto(address))?.ok(),
+    );
+    await page.getByText('hello from').waitFor();
+    assert.is((await site.extensionServers('ann'))[0]!.id, before[0]!.id);
+  }),
+);
 
 check('a drain ends an unused server, and names the program that holds it up', async () => {
   await site.ask('bob', 'GET', '/dask/clusters');

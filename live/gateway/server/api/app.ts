@@ -158,7 +158,7 @@ export function authenticatedRoutes(parts: HttpAppDependencies): Route[] {
       ? [...exportRoutes(tools, parts.files), ...nbgitpullerRoutes(tools, parts.files)]
       : []),
     ...(parts.lab
-      ? [...labRoutes({ ...parts, lab: parts.lab }), ...hubLinkRoutes(parts.files)]
+      ? [...labRoutes({ ...parts, lab: parts.lab }), ...hubLinkRoutes(parts.files, parts.lab)]
       : []),
     ...(parts.jobs ? terminalRoutes(parts.jobs, parts.limits) : []),
     ...(parts.signIn?.routes() ?? []),

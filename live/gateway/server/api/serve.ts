@@ -205,7 +205,7 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
   countGarbage(server, metrics);
   try {
     await listen(server, options);
-    await apps.start();
+    await apps.start(extensions?.hasServers === true);
   } catch (error) {
     apps.close();
     extensions?.disconnect();

@@ -86,11 +86,12 @@ export class AppServer {
 
   /**
    * Opens a port that the operator has chosen. The default port opens at its first use instead, so
-   * that it cannot keep another server from starting.
+   * that it cannot keep another server from starting. `hasOpenPages` says that browsers may still
+   * have pages from before this gateway's start.
    * @throws NbosError port-taken
    */
-  async start(): Promise<void> {
-    if (this.#isChosen && whyNoApps(this.#parts) === '') await this.#listening();
+  async start(hasOpenPages: boolean): Promise<void> {
+    if ((this.#isChosen || hasOpenPages) && whyNoApps(this.#parts) === '') await this.#listening();
   }
 
   /** @throws HttpError 503 if this site serves no apps */

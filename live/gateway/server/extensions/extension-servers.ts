@@ -54,6 +54,10 @@ export class ExtensionServers {
     this.#timer = new PeriodicTimer(CHECK_MS, () => this.#check()).unref();
   }
 
+  get hasServers(): boolean {
+    return this.#servers.size > 0;
+  }
+
   /** Whether the operator has installed this server extension or, without `module`, any. */
   async offers(module?: string): Promise<boolean> {
     const { modules } = await this.#parts.lab.serverExtensions();

@@ -1,4 +1,4 @@
-import { basename, join } from 'node:path';
+import { join, parse } from 'node:path';
 import { fileHeaders } from '../../contents/download.ts';
 import type { UserFileAccess } from '../../contents/user-files.ts';
 import { type ApiContext, HttpError, type Route } from '../../http/responses.ts';
@@ -44,7 +44,7 @@ export function exportRoutes(tools: PythonToolRunner, files: UserFileAccess): Ro
     });
     const extension = /^\.[\w.]+/.exec(result.toString('latin1', 0, 16))?.[0] ?? '.txt';
     const content = new Uint8Array(result.subarray(result.indexOf('\n') + 1));
-    return context.body(content, 200, fileHeaders(context, basename(name, '.ipynb') + extension));
+    return context.body(content, 200, fileHeaders(context, parse(name).name + extension));
   };
   return [
     { method: 'GET', path: '/api/nbconvert', handle: (context) => context.json(FORMATS) },
