@@ -110,7 +110,7 @@ async function run(code: string, shown = ''): Promise<void> {
   await cell.locator('.cm-content').fill(code);
   await page.keyboard.press('Shift+Enter');
   const ran = page.locator('.jp-CodeCell').nth(count - 1);
-  if (shown === '') await ran.getByText(/^\[\d+\]:/).waitFor();
+  if (shown === '') await ran.locator('.jp-InputPrompt').getByText(/\d/).waitFor();
   else await ran.locator('.jp-OutputArea').getByText(shown.trim()).waitFor();
 }
 

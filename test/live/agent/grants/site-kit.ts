@@ -12,6 +12,7 @@ import {
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import * as assert from 'uvu/assert';
+import { findFreePort } from '../../../../live/protocol/wire/free-port.ts';
 import { NotebookClient } from '../../../system/e2e/notebook-client.ts';
 import { LONG_HOST_TIMEOUT, System } from '../../../system/e2e/system.ts';
 import { fetched } from '../../gateway/server/http-server.ts';
@@ -76,7 +77,16 @@ export class Site {
       (name) => `mount --bind "$0/${name}" /etc/${name}`,
     );
     const script = `${binds.join(' && ')} && exec "$@"`;
-    const up = ['up', '--port', '0', '--workspace', this.homes, ...words, ...LONG_HOST_TIMEOUT];
+    const port = words.includes('--restart-gateway') ? await findFreePort() : 0;
+    const up = [
+      'up',
+      '--port',
+      `${port}`,
+      '--workspace',
+      this.homes,
+      ...words,
+      ...LONG_HOST_TIMEOUT,
+    ];
     await this.system.start(up, ['unshare', '--mount', 'sh', '-c', script, this.folder]);
   }
 
