@@ -152,10 +152,12 @@ check('a terminal holds no GPU, and outlives a reload and the gateway', async ()
   const saved = ann.waitForResponse((each) =>
     /"terminal:1"\]/.test(each.request().postData() ?? ''),
   );
-  await choose(ann, 'File', 'New', 'Terminal');
-  await typeInTerminal(ann, 'KEPT=kept; touch first$CUDA_VISIBLE_DEVICES');
-  await appears('ann/first');
-  await saved;
+  const use = async (): Promise<void> => {
+    await choose(ann, 'File', 'New', 'Terminal');
+    await typeInTerminal(ann, 'KEPT=kept; touch first$CUDA_VISIBLE_DEVICES');
+    await appears('ann/first');
+  };
+  await Promise.all([use(), saved]);
   await site.restartGateway();
   await ann.goto(`${site.url}/lab`);
   await ann.getByRole('tab', { name: /Terminal 1|@/ }).click();

@@ -158,7 +158,10 @@ export class ServedSite {
     try {
       await body();
     } finally {
-      const page = this.#browser.contexts().at(-1)?.pages()[0];
+      const page = this.#browser
+        .contexts()
+        .flatMap((each) => each.pages())
+        .at(-1);
       if (folder) await page?.screenshot({ path: join(folder, `${name.split(' ')[1]}.png`) });
     }
   }
