@@ -115,7 +115,7 @@ testWithPart(test, missing, 'the kernel "NotebookOS" shows a picture in a plain 
 
 testWithPart(test, missing, 'with --gateway-url a note under the cell says what to do', () =>
   inLab('python3', [`--gateway-url=${system.url}`], (output) =>
-    output.getByText('npx nbos kernelspec install'),
+    output.getByText('nbos extension install'),
   ),
 );
 
