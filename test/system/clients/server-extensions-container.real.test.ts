@@ -1,3 +1,4 @@
+// own-network
 // time-limit: 900 s
 import { globSync } from 'node:fs';
 import { suite } from 'uvu';

@@ -1,3 +1,4 @@
+// own-network
 // time-limit: 1800 s
 import { join } from 'node:path';
 import { suite } from 'uvu';

@@ -1,3 +1,4 @@
+// own-network
 // time-limit: 900 s
 import { join } from 'node:path';
 import { suite } from 'uvu';

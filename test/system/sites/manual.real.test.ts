@@ -99,6 +99,11 @@ testWithPart(
         JSON.parse(await run(gateway, 'nbos status --json'));
       const first = 'import os; data = bytearray(1 << 20); print(os.getuid(), os.getcwd())';
       assert.match(await cell(first), here(' 1000 /data/work/ann\n'));
+      // A kernel starts on the hosts that are up, and gains its other replicas later.
+      const isReplicated = async (): Promise<boolean> =>
+        (await status()).kernels[0]!.replicas.filter((each) => each.process === 'ready').length ===
+        3;
+      await eventually(isReplicated, 120_000);
       const before = await status();
       const { id, replicas, executor } = before.kernels[0]!;
       assert.equal(replicas.map(({ host }) => host).sort(), ['gpu0', 'gpu1', 'gpu2']);

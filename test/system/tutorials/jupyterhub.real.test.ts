@@ -1,3 +1,4 @@
+// own-network
 // time-limit: 900 s
 import { type ChildProcess, spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
