@@ -24,4 +24,15 @@ for (const seed of SEEDS)
     }
   });
 
+test('a cell frees the texts of a list at once if memory is short', async () => {
+  const blobs = mkdtempSync(join(tmpdir(), 'nbos-state-'));
+  try {
+    const argv = [join(PROJECT_ROOT, 'test/live/helper/held_text_cases.py'), blobs];
+    const held = await runPython(process.env['NBOS_PYTHON'] ?? 'python3', argv);
+    assert.equal(JSON.parse(held), { ample: true, short: false });
+  } finally {
+    rmSync(blobs, { recursive: true, force: true });
+  }
+});
+
 test.run();

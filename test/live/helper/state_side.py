@@ -76,7 +76,7 @@ class Side:
     def run(self, code):
         """Its traceback, '' for none."""
         sys.modules['__main__'] = self.main
-        self.registry.release_classes()
+        self.registry.release_held()
         filename = f'<cell {os.getpid()} {next(CELL_NUMBERS)}>'
         linecache.cache[filename] = (len(code), None, code.splitlines(True), filename)
         try:

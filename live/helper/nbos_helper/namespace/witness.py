@@ -20,18 +20,26 @@ import logging
 import sys
 import types
 import weakref
+from collections.abc import Iterable
 from operator import attrgetter
+from typing import Any
 
 from ..budget import BUDGET
+from ..cgroups import host_room
 from ..internals import addresses, member_addresses
 from ..pickling.made_again import Plain
 from ..naming import MADE_BY_HAND, share_freely
+from ..room import MEMORY_CHECK_BYTES
 from .patches import PATCHED_KINDS, is_data, patch_of
 
 # Smaller units are pickled faster than they are looked through.
 WORTH_BYTES = 32 * 1024
 # Numbers and texts that are held until the next cell ends, should the unit be gone before.
 HELD_BYTES = 128 * 1024 * 1024
+# All witnesses together may hold this share of the free memory while a cell runs.
+HELD_SHARE = 1 / 10
+# About what a number or a text takes, apart from its characters.
+LEAF_BYTES = 32
 LEAF = 'leaf'
 LEAVES = (
     int, float, complex, bool, str, bytes, range, types.CodeType, types.ModuleType, type(None),
@@ -286,8 +294,10 @@ class Witness:
             self.levels.append(level)
             groups = later
         pieces = [piece for level in self.levels for piece in level]
-        if sum(text_bytes(piece.leaves) for piece in pieces) > HELD_BYTES:
+        texts = sum(text_bytes(piece.leaves) for piece in pieces)
+        if texts > HELD_BYTES:
             raise Unsuitable('too large')
+        self.held_bytes = texts + LEAF_BYTES * sum(len(piece.leaves) for piece in pieces)
         classes = [each for each in builder.kinds if each.__flags__ & (1 << 9)]
         classes += builder.classes.values()
         self.classes = [weakref.ref(each) for each in {id(each): each for each in classes}.values()]
@@ -353,3 +363,21 @@ def find_witness(run, values, nbytes, memo):
     except Exception:
         BUDGET.raise_if_over()
         return None
+
+
+def drop_costly_witnesses(records: Iterable[Any]) -> None:
+    """Drops the largest witnesses of these UnitRecords while memory is short.
+
+    After `rows = None`, a witness keeps the texts of `rows` until the cell ends. A cell that then
+    reads new rows would need twice the memory that it needs in plain Jupyter.
+    """
+    witnessed = [record for record in records if record.witness]
+    excess = sum(record.witness.held_bytes for record in witnessed)
+    if excess < MEMORY_CHECK_BYTES:
+        return
+    excess -= HELD_SHARE * host_room()
+    witnessed.sort(key=attrgetter('witness.held_bytes'))
+    while excess > 0 and witnessed:
+        record = witnessed.pop()
+        excess -= record.witness.held_bytes
+        record.witness = False

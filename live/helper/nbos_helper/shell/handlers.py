@@ -346,7 +346,7 @@ def wrap_do_execute(original):
                 watch_preloaded()
                 look_before(code)
             note_source(code)
-            REGISTRY.release_classes()
+            REGISTRY.release_held()
             begin_cell(cell['record'])
             with contextlib.suppress(Exception):
                 Loaded.count, Loaded.coming = len(sys.modules), []

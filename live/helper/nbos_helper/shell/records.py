@@ -158,7 +158,7 @@ def write_record(name, reached):
     """Captures and spools one record; what fails inside is told in it, never to the user's cell."""
     with HELPER.lock, no_interrupts(), contexts_aside(is_inside_cell=True):
         record = make_record(lambda: delta_inside_cell(reached))
-        REGISTRY.release_classes()
+        REGISTRY.release_held()
         put_record(name, record, json.dumps(record))
     return record
 
