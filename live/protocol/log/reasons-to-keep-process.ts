@@ -225,6 +225,12 @@ export function withoutCaveats<State extends Held>(state: State): State {
   return withoutPins(state, ({ cost }) => cost === 'caveat');
 }
 
+/** The same state once its process has ended: what only that process had is gone. */
+export function afterProcessEnd<State extends Held>(state: State): State {
+  const rest = withoutPins(state, ({ cost }) => cost !== 'none');
+  return { ...rest, unreplicated: rest.unreplicated.map((each) => ({ ...each, isGone: true })) };
+}
+
 /** The same state without its leftovers, such as old autograd graphs. */
 export function withoutLeftovers<State extends Held>(state: State): State {
   return withoutPins(state, ({ isLeftover }) => isLeftover === true);

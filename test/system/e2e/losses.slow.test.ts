@@ -291,6 +291,33 @@ testWithPart(
   },
 );
 
+withSystem(
+  'the pins of a lost server do not keep the notebook awake',
+  4,
+  async (system) => {
+    const { id, client } = await system.notebook();
+    await client.run('g = (n for n in range(3)); x = 41');
+    const { replicas, executor } = await system.until('all replicas are ready', async () => {
+      const kernel = await system.kernel(id);
+      return kernel.replicas.filter(({ process }) => process === 'ready').length === 3 && kernel;
+    });
+    assert.is((await system.kernel(id)).saving?.state, 'pinned');
+    const { host, pid } = replicas.find((each) => each.id === executor)!;
+    system.kill((await system.status()).hosts.find((each) => each.id === host)!.pid);
+    system.kill(pid);
+    const { pinned, saving } = await system.until('the replica is replaced', async () => {
+      const kernel = await system.kernel(id);
+      return kernel.replicas.every((each) => each.host !== host) && kernel;
+    });
+    assert.equal([pinned, saving?.state === 'pinned'], [[], false]);
+    assert.is((await system.nbos(['sleep', id])).stderr, '');
+    const { text } = await client.run('print(x + 1)');
+    assert.match(text, /server was lost\. `g` could not be saved/);
+    assert.match(text, /^42$/m);
+  },
+  ['--split'],
+);
+
 withSystem('exit handlers run only when the user ends the kernel', 3, async (system, workspace) => {
   const scratch = `import atexit, os
 def mark(name): open(f'{name}-{os.getpid()}', 'w').close()

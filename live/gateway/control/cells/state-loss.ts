@@ -38,6 +38,7 @@ function processEnding(
   const last = members.get(executor);
   if (notices.crash !== undefined) return 'crash';
   if (report.isAfterRestart) return 'restart';
+  if (last === undefined && life.lostExecutor === executor) return 'host-lost';
   if (notices.hasSlept && life.slept !== undefined) return 'hibernation';
   return last !== undefined && !isUp(last.host) ? 'host-lost' : undefined;
 }

@@ -11,6 +11,7 @@ import {
   buildStreamNote,
   type WaitNoteKind,
 } from '../../../protocol/jupyter/user-notes.ts';
+import { lossesAndCaveats } from '../../../protocol/log/reasons-to-keep-process.ts';
 import type { MessageDelivery } from '../delivery/delivery.ts';
 import { buildResponseMessage } from '../delivery/jupyter-replies.ts';
 import type { HostRegistry } from '../hosts/host-registry.ts';
@@ -223,7 +224,7 @@ export class WaitNotices {
       for (const text of this.#secretsNotes(kernel)) notices.add({ kind: 'secrets', text });
       // The notice for a reopened notebook already says what state the kernel has, so skip the
       // separate notice about waking from hibernation.
-      if (notices.has('reopened') && !kernel.unsavedStateText && !kernel.report.unloaded)
+      if (notices.has('reopened') && isAllSaved(kernel) && !kernel.report.unloaded)
         notices.slept(false);
       notices.cellStarts();
       const all = notices.take().filter((each) => !kernel.isJob || isNoticeForJobs(each));
@@ -249,7 +250,7 @@ export class WaitNotices {
         kernel.report.unloaded === undefined ? '' : ` except for ${kernel.report.unloaded}`;
       const { slept } = kernel.life;
       const why = slept === undefined ? '' : ` It had hibernated because ${slept.reason}.`;
-      const text = `the kernel woke from hibernation in ${this.#secondsOf(kernel, cell)} s, with its ${kernel.unsavedStateText && 'saved '}variables${except}.${why}`;
+      const text = `the kernel woke from hibernation in ${this.#secondsOf(kernel, cell)} s, with its ${isAllSaved(kernel) ? '' : 'saved '}variables${except}.${why}`;
       this.#send(kernel, cell, text);
       this.#woke.set(cell, text);
     }
@@ -429,4 +430,9 @@ export function variableLoadProgressText({ running, members }: LiveKernel): stri
   const awaited = running === undefined ? [...members.values()] : [members.get(running.executor)];
   const loading = awaited.map((member) => member?.position?.loading);
   return loading.find((each) => typeof each === 'string') ?? '';
+}
+
+/** Whether the process of the last cell had nothing that the saved state lacks. */
+function isAllSaved({ report }: LiveKernel): boolean {
+  return lossesAndCaveats(report).length === 0;
 }

@@ -84,7 +84,7 @@ export function hibernateOnRequest(
 function assertMayHibernate(kernel: LiveKernel, force: boolean): void {
   const why = whyNotHibernate(kernel);
   if (why !== '') throw new NbosError('change-refused', why);
-  const held = lossesAndCaveatsText(kernel.report);
+  const held = lossesAndCaveatsText(kernel.currentReport);
   if ((held !== '' || kernel.isUnverified) && !force)
     throw new NbosError(
       'change-refused',
@@ -140,7 +140,7 @@ async function endProcesses(
       'the kernel stays awake, because one of its processes is still starting or moving to another host',
       'Try again when `nbos status` shows it as idle.',
     );
-  const held = force ? '' : lossesAndCaveatsText(kernel.report);
+  const held = force ? '' : lossesAndCaveatsText(kernel.currentReport);
   throw new NbosError(
     'change-refused',
     `the kernel stays awake: ${held || 'it was used meanwhile'}`,

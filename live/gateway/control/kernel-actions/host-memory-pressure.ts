@@ -217,6 +217,7 @@ function addProcess(pool: Pool, kernel: LiveKernel, replica: ReplicaRecord, mome
   const hasRefused = now < kernel.life.sleepAgainAt && !isBeingVerified;
   const isMoving = (view.core.sessions[kernel.session]?.migrations.length ?? 0) > 0;
   if (kernel.isNeeded || hasRefused || isMoving) return;
-  const ownLevel = unsavedStateText(kernel.report) === '' ? maxPinKeepLevel(kernel.report) : PINNED;
+  const report = kernel.currentReport;
+  const ownLevel = unsavedStateText(report) === '' ? maxPinKeepLevel(report) : PINNED;
   pool.candidates.push({ ...process, keepLevel: isFront ? ownLevel : STANDBYS_ONLY_KEEP_LEVEL });
 }

@@ -329,7 +329,7 @@ function firstNamed(all: readonly string[], max = UNSAVED_NAMED): string[] {
 }
 
 function variablesOf(kernel: LiveKernel): NotebookStatus['variables'] {
-  const names = withoutCaveats(kernel.report).unreplicated.filter(({ isGone }) => !isGone);
+  const names = withoutCaveats(kernel.currentReport).unreplicated.filter(({ isGone }) => !isGone);
   const unsaved = firstNamed(names.map(({ name, reason }) => `${name}: ${reason}`));
   const lag = unsavedCellsText(kernel.report);
   const lasting = withoutLeftovers(kernel.currentReport);

@@ -1,7 +1,11 @@
 import { JOB_SESSION_ID } from '../../../protocol/api/job-types.ts';
 import { type SavingStatus, savingStatus } from '../../../protocol/api/saving-status.ts';
 import type { KernelMeta } from '../../../protocol/log/entries.ts';
-import { lossesAndCaveats, withoutCaveats } from '../../../protocol/log/reasons-to-keep-process.ts';
+import {
+  afterProcessEnd,
+  lossesAndCaveats,
+  withoutCaveats,
+} from '../../../protocol/log/reasons-to-keep-process.ts';
 import type { SavedStateReport } from '../../../protocol/wire/messages.ts';
 import type { GatewayCell } from './cell.ts';
 import { KernelCellQueue } from './cell-queue.ts';
@@ -236,8 +240,12 @@ export class LiveKernel {
     return this.members.get(this.executor)?.rest.endingSince !== undefined;
   }
 
-  /** The last report. Omits caveats while the kernel hibernates: they ended with its process. */
+  /**
+   * The last report, without what has ended with the process: its caveats while the kernel
+   * hibernates, and all its pins once its replica is removed, as after the loss of its host.
+   */
   get currentReport(): LiveKernel['report'] {
+    if (this.executor > 0 && !this.members.has(this.executor)) return afterProcessEnd(this.report);
     const rest = withoutCaveats(this.report);
     return rest !== this.report && this.isHibernatedOrArchived ? rest : this.report;
   }

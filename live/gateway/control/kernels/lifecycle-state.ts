@@ -186,6 +186,8 @@ export class KernelLifecycleState {
   /** what the executor last reported on the kernel's variables */
   report: Readonly<SavedStateReport> = { unreplicated: [], pinned: [], stateBytes: 0 };
   savedMs = 0;
+  /** The last executor whose process was lost with its host. It may have left `members`. */
+  lostExecutor: number | undefined;
 
   log: RaftLogLocation;
   /** The user restarted this kernel while it had no log. Restore it without variables. */

@@ -221,6 +221,8 @@ export function handleHostLost(
   const { container } = replica;
   replica.container = -1;
   replica.givenUp ||= kind === 'given-up';
+  if (replica.member === context.kernel.executor && !replica.rest.isCold)
+    context.kernel.life.lostExecutor = replica.member;
   handleProcessDeath(context, replica);
   if (isRestoredBy(context, replica)) {
     context.kernel.life.restoreError = new NbosError('link-lost', `host ${replica.host} was lost`);
