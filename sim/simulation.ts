@@ -19,8 +19,12 @@ import type { FinishedSimulation } from './record/end-of-run-files.ts';
 import { type ExplainedDecision, Recorder, type RecorderCsvWriters } from './record/recorder.ts';
 import { type RunSummary, summarize } from './record/summary.ts';
 
-/** Number of events between progress reports and checks of the abort signal. */
+/** Number of events between progress reports, and between checks whether a run can still end. */
 const SLICE = 20_000;
+/** Number of events between looks at the clock. On a crowded cluster, one can take milliseconds. */
+const STEP = 100;
+/** The time after which a run lets the event loop deliver signals. */
+const PAUSE_AFTER_MS = 100;
 const YEAR_MS = 365.25 * 86_400_000;
 /**
  * Limit on a trace's length. The autoscaler runs periodically, so even idle years take time to
@@ -232,17 +236,21 @@ async function drive(
   const until = config.untilMs > 0 ? config.untilMs : Number.POSITIVE_INFINITY;
   const { explain } = options;
   let moved = -1;
-  while (engine.advance(SLICE, until)) {
+  let pauseAt = performance.now() + PAUSE_AFTER_MS;
+  for (let events = STEP; engine.advance(STEP, until); events += STEP) {
+    const isSliceOver = events % SLICE === 0;
+    if (isSliceOver || performance.now() >= pauseAt) {
+      await (options.pause?.() ?? new Promise((resolve) => setImmediate(resolve)));
+      if (options.signal?.aborted)
+        throw new NbosError('interrupted', 'the run was interrupted', 'Start it again.');
+      pauseAt = performance.now() + PAUSE_AFTER_MS;
+    }
+    if (!isSliceOver) continue;
     options.onProgress?.(engine.replies, total);
     const movedBefore = moved;
     moved = engine.replies + engine.workload.submitted;
     if (moved === movedBefore && until === Number.POSITIVE_INFINITY && isStuck(engine)) return;
     if (explain !== undefined && isAnswered(engine, recorder, explain)) return;
-    // Yield to the event loop, so that signals are seen.
-    await (options.pause?.() ?? new Promise((resolve) => setImmediate(resolve)));
-    if (options.signal?.aborted) {
-      throw new NbosError('interrupted', 'the run was interrupted', 'Start it again.');
-    }
   }
   options.onProgress?.(engine.replies, total);
 }

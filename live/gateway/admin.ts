@@ -87,7 +87,8 @@ export interface AdminOptions {
   siteChanges?: SiteChangeLog;
   startCommandOf?: ((host: string) => string | undefined) | undefined;
   problems?: () => NonNullable<SystemStatus['problems']>;
-  jobLogBytes?: (user: string) => number;
+  /** The size of all job logs, by user. */
+  jobLogBytes?: () => ReadonlyMap<string, number>;
   /** The kernel ids of the waiting jobs that a user may see. Most of these kernels do not exist yet. */
   waitingJobs?: (user: User) => string[];
 }
@@ -474,12 +475,17 @@ export class GatewayAdmin {
   }
 
   usageOf(user: string): UserUsage {
-    const closed = this.closedNotebooks({ id: user, admin: false });
-    return {
-      ...this.#options.controlPlane.quotas.usageOf(user),
-      closedMb: closed.reduce((sum, { mb }) => sum + mb, 0),
-      jobLogsMb: (this.#options.jobLogBytes?.(user) ?? 0) / 1e6,
-    };
+    return this.usageOfEach([user])[0]!;
+  }
+
+  usageOfEach(users: readonly string[]): UserUsage[] {
+    const closed = Map.groupBy(this.closedNotebooks({ id: '', admin: true }), ({ user }) => user);
+    const jobLogBytes = this.#options.jobLogBytes?.();
+    return this.#options.controlPlane.quotas.usageOfEach(users).map((usage) => ({
+      ...usage,
+      closedMb: closed.get(usage.name)?.reduce((sum, { mb }) => sum + mb, 0) ?? 0,
+      jobLogsMb: (jobLogBytes?.get(usage.name) ?? 0) / 1e6,
+    }));
   }
 
   /** The closed notebooks that `user` may see, the largest first. */

@@ -350,8 +350,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
     siteChanges: new SiteChangeLog(join(data, 'gateway'), log),
     startCommandOf: options.startCommandOf,
     problems: createDoctorProblemsReader(data),
-    jobLogBytes: (id) =>
-      jobs!.list({ id, admin: false }).reduce((sum, { output }) => sum + output.bytes, 0),
+    jobLogBytes: () => jobs!.logBytesByUser(),
     waitingJobs: (user) =>
       jobs!.list(user).flatMap(({ state, record }) => (state === 'waiting' ? record.kernel : [])),
   });

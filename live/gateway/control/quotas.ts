@@ -17,6 +17,7 @@ import { planHistoryTrims, unnamedStatesBudget } from '../../protocol/log/undo-h
 import type { UserLimits, UserResourceUsage } from '../../protocol/wire/user-resource-usage.ts';
 import { type StateFile, stateFile } from '../state-file.ts';
 import type { PickDependencies } from './dependencies.ts';
+import type { LiveKernel } from './kernels/kernel.ts';
 import { UsageHistory } from './usage-history.ts';
 
 const DAY_MS = 86_400_000;
@@ -125,10 +126,10 @@ export class QuotaEnforcer {
   }
 
   /** The total GPUs that the user's kernels were started with, in thousandths, if they count. */
-  #startedGpuMillis(name: string): number {
+  #startedGpuMillis(name: string, kernels: Iterable<LiveKernel> = this.#options.table): number {
     if (!this.#options.loop.core.state.reserves) return 0;
     let sum = 0;
-    for (const { meta, isRetained } of this.#options.table)
+    for (const { meta, isRetained } of kernels)
       if (meta.userId === name && !isRetained) sum += meta.need.gpuMillis;
     return sum;
   }
@@ -176,27 +177,41 @@ export class QuotaEnforcer {
   }
 
   usageOf(name: string): UserUsage {
-    const { table } = this.#options;
-    const kernels = [...table].filter(
-      ({ meta, isRetained }) => meta.userId === name && !isRetained,
+    return this.usageOfEach([name])[0]!;
+  }
+
+  /** Goes through the kernels once, however many users are named. */
+  usageOfEach(names: readonly string[]): UserUsage[] {
+    const named = new Set(names);
+    const open = [...this.#options.table].filter(
+      ({ meta, isRetained }) => named.has(meta.userId) && !isRetained,
     );
+    const kernels = Map.groupBy(open, ({ meta }) => meta.userId);
+    const loads = Map.groupBy(this.#options.loads?.() ?? [], ({ user }) => user);
     for (const session of this.#held.keys()) this.#count(session);
+    return names.map((name) => this.#usage(name, kernels.get(name) ?? [], loads.get(name) ?? []));
+  }
+
+  #usage(
+    name: string,
+    kernels: readonly LiveKernel[],
+    loads: readonly { memoryMb: number; cpus: number }[],
+  ): UserUsage {
     const first = Math.floor(Date.now() / DAY_MS) - WEEK_DAYS + 1;
     const days = [...this.#days].filter(([day]) => day >= first);
     const gpuMs = days.reduce((sum, [, users]) => sum + (users.get(name) ?? 0), 0);
     const ofCells = kernels.reduce((sum, { session }) => sum + this.#cellGpuMillis(session), 0);
-    const gpuMillis = Math.max(this.#startedGpuMillis(name), ofCells);
+    const gpuMillis = Math.max(this.#startedGpuMillis(name, kernels), ofCells);
     const bytes = kernels.reduce(
       (sum, { report }) => sum + report.stateBytes + (report.historyBytes ?? 0),
       0,
     );
-    // The limits apply to each host, so the fullest host counts.
-    const loads = this.#options.loads?.().filter(({ user }) => user === name) ?? [];
     const used: Record<QuotaKind, number> = {
       kernels: kernels.filter(({ meta }) => !isExtensionServer(meta)).length,
       gpus: gpuMillis / 1000,
       gpuHours: gpuMs / GPU_MS_PER_HOUR,
       stateMb: bytes / BYTES_PER_MB,
+      // The limits apply to each host, so the fullest host counts.
       memoryMb: Math.max(0, ...loads.map(({ memoryMb }) => memoryMb)),
       cpus: Math.max(0, ...loads.map(({ cpus }) => cpus)),
     };

@@ -105,6 +105,13 @@ export class JobControl {
     return [...this.#jobs.values()].filter((job) => isVisible(job, user));
   }
 
+  logBytesByUser(): Map<string, number> {
+    const bytes = new Map<string, number>();
+    for (const { record, output } of this.#jobs.values())
+      bytes.set(record.user.id, (bytes.get(record.user.id) ?? 0) + output.bytes);
+    return bytes;
+  }
+
   /** @throws NbosError job-unknown, also for another user's job */
   get(id: string, user: User): JobRunner {
     const job = this.#jobs.get(id);

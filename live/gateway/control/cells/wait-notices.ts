@@ -1,6 +1,7 @@
 import { hasPartitionedReplica } from '../../../../core/hosts/replica-admission.ts';
 import { gpusText } from '../../../../core/number-text.ts';
 import type { SchedulerCore } from '../../../../core/scheduler.ts';
+import type { WaitReport } from '../../../../core/state/cell-plan-types.ts';
 import { gpuTypeText, isOfGpuType } from '../../../../core/state/gpu-type-matching.ts';
 import { STATE_LABELS } from '../../../../core/status/state-labels.ts';
 import type { ExplanationAudience } from '../../../../core/wait-reason-text.ts';
@@ -32,6 +33,8 @@ import type { GpuRequestLimits } from './gpu-request-limits.ts';
 import { cellWaitReasonText } from './wait-reason.ts';
 
 const POLL_MS = 500;
+/** The most notes that one poll words anew. Each costs a plan and a message, so they take turns. */
+const MAX_UPDATES = 32;
 const WAITING = `${STATE_LABELS.waiting} `;
 const SLOW_START = 'On a busy server, that can take some minutes.';
 const WAITS_FOR_PIN = 'It cannot use other GPUs, because its process must stay: ';
@@ -111,7 +114,8 @@ export class WaitNotices {
   }
 
   #poll(): void {
-    for (const kernel of this.#kernels) {
+    let updates = 0;
+    for (const kernel of [...this.#kernels]) {
       const { running } = kernel;
       const first = running ?? kernel.waiting()[0];
       if (first === undefined || kernel.isDeletedOrHandedOver) this.#kernels.delete(kernel);
@@ -120,8 +124,12 @@ export class WaitNotices {
       else if (this.#said.get(first)?.kind === 'cut-off')
         this.#send(kernel, first, backText(kernel));
       else if (running?.inputShown) this.endWait(kernel);
-      else if (running === undefined || variableLoadProgressText(kernel) !== '')
+      else if (running === undefined || variableLoadProgressText(kernel) !== '') {
+        if (first.noticed && ++updates > MAX_UPDATES) continue;
         this.#say(kernel, first);
+        this.#kernels.delete(kernel);
+        this.#kernels.add(kernel);
+      }
     }
     if (this.#kernels.size > 0) return;
     clearInterval(this.#timer);
@@ -148,7 +156,7 @@ export class WaitNotices {
     const state = executions.slots[sessions[kernel.session]?.active ?? -1]?.state;
     const lacksGpus = state === 'gpu-wait' || state === 'quota-wait';
     const advice = lacksGpus ? this.#allowance.advice(kernel, cell) : '';
-    const text = [this.reasonOf(kernel), advice].filter(Boolean).join('\n');
+    const text = [this.textsOf(kernel, 'owner').reason, advice].filter(Boolean).join('\n');
     if (this.#said.get(cell)?.text === text) return;
     if (!cell.noticed) this.#delivery.status(kernel, 'busy', requestHeaderOf(cell), cell.cell);
     this.#send(kernel, cell, text, 'waiting');
@@ -272,15 +280,12 @@ export class WaitNotices {
     this.#send(kernel, cell, `started after ${this.#secondsOf(kernel, cell)} s.`);
   }
 
-  /** Why the kernel's first waiting cell waits, as text for the user. */
-  reasonOf(kernel: LiveKernel, reader: ExplanationAudience = 'owner'): string {
-    return [this.#headOf(kernel, reader), ...this.#outlookOf(kernel, reader)].join(' ');
-  }
-
-  /** The same for a place that already says that the cell waits. */
+  /** Why the kernel's first waiting cell waits, for a place that already says that it waits. */
   explanationOf(kernel: LiveKernel, reader: ExplanationAudience): string {
-    const { why, reason } = this.textsOf(kernel, reader);
-    return this.#waitOf(kernel, reader).lead === WAITING ? reason : why;
+    const report = this.#reportOf(kernel);
+    const { lead, why, hint } = this.#waitOf(kernel, reader, report);
+    const more = this.#moreOf(kernel, reader, report, hint);
+    return [lead === WAITING ? lead + why : why, ...more].join(' ');
   }
 
   /** The same in the forms that `KernelStatus` has, so that no client takes the text apart. */
@@ -288,33 +293,40 @@ export class WaitNotices {
     kernel: LiveKernel,
     reader: ExplanationAudience,
   ): Record<'reason' | 'why' | 'brief' | 'more', string> {
-    const { lead, why, hint } = this.#waitOf(kernel, reader);
-    const more = [...(hint ? [hint] : []), ...this.#outlookOf(kernel, reader)];
+    const report = this.#reportOf(kernel);
+    const { lead, why, hint } = this.#waitOf(kernel, reader, report);
+    const more = this.#moreOf(kernel, reader, report, hint);
     return {
-      reason: this.reasonOf(kernel, reader),
+      reason: [lead + why, ...more].join(' '),
       why: [why, ...more].join(' '),
       brief: `${lead || `${STATE_LABELS.waiting}: `}${why}`,
       more: more.join(' '),
     };
   }
 
-  #outlookOf(kernel: LiveKernel, reader: ExplanationAudience): string[] {
+  /** The scheduler's reason, if the kernel's cell waits for GPUs. It is costly, so ask once. */
+  #reportOf(kernel: LiveKernel): WaitReport | undefined {
     const { state } = this.#core;
     const execution = state.executions.slots[state.sessions[kernel.session]?.active ?? -1];
-    if (execution?.state !== 'gpu-wait') return [];
-    return [
-      cellWaitReasonText(this.#core.whyWaits(execution), kernel, this.#hosts, reader),
+    return execution?.state === 'gpu-wait' ? this.#core.whyWaits(execution) : undefined;
+  }
+
+  /** The sentences that follow the reason. */
+  #moreOf(
+    kernel: LiveKernel,
+    reader: ExplanationAudience,
+    report: WaitReport | undefined,
+    hint = '',
+  ): string[] {
+    const outlook = report && [
+      cellWaitReasonText(report, kernel, this.#hosts, reader),
       this.#hostNotices.renting(),
       ...excludedGpuNotices(this.#hosts.all()),
-    ].filter(Boolean);
+    ];
+    return [hint, ...(outlook ?? [])].filter(Boolean);
   }
 
-  #headOf(kernel: LiveKernel, reader: ExplanationAudience): string {
-    const { lead, why, hint } = this.#waitOf(kernel, reader);
-    return `${lead}${why}${hint ? ` ${hint}` : ''}`;
-  }
-
-  #waitOf(kernel: LiveKernel, reader: ExplanationAudience): Wait {
+  #waitOf(kernel: LiveKernel, reader: ExplanationAudience, report: WaitReport | undefined): Wait {
     const { state } = this.#core;
     const session = state.sessions[kernel.session];
     const execution = session === undefined ? undefined : state.executions.slots[session.active];
@@ -371,7 +383,7 @@ export class WaitNotices {
     if (kernel.notices.hasSlept && kernel.servingReplica() === undefined)
       return { lead: '', why: 'the kernel is waking up from hibernation.' };
     if (execution?.state === 'gpu-wait') {
-      const { mustStay, awaitsOwnGpus } = this.#core.whyWaits(execution);
+      const { mustStay, awaitsOwnGpus } = report!;
       const pin =
         mustStay && kernel.unsavedStateText
           ? `${WAITS_FOR_PIN}${kernel.unsavedStateText}. ${RELEASES_PIN}`

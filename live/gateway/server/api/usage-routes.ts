@@ -41,7 +41,7 @@ export function usageRoutes(parts: {
         const all = asker.admin ? users.list().map(({ name }) => name) : [asker.id];
         // A removed user is listed as long as variables remain.
         all.push(...admin.closedNotebooks(asker).map(({ user }) => user));
-        return context.json([...new Set(all)].map((name) => admin.usageOf(name)));
+        return context.json(admin.usageOfEach([...new Set(all)]));
       },
     },
     {

@@ -231,6 +231,10 @@ export class FakeAdmin implements AdminService {
     return { ...all, name, kernels, weight: 1, priority: 0 } as UserUsage;
   }
 
+  usageOfEach(names: readonly string[]): UserUsage[] {
+    return names.map((name) => this.usageOf(name));
+  }
+
   usageBetween(from: string) {
     return ['admin', 'ann'].map((user) => ({ month: from, user, gpuHours: 1 }));
   }
