@@ -42,7 +42,7 @@ from ..budget import BUDGET, PutOff
 from ..naming import the_shell
 from .derived_keys import DerivedKeys
 from .unit_index import UnitIndex
-from .witness import drop_costly_witnesses
+from .witness import release_values_if_short
 
 HIDDEN_NAMES = frozenset(
     'In Out _ih _oh _dh _i _ii _iii exit quit open get_ipython nbos __name__ __doc__ __package__'
@@ -271,7 +271,7 @@ class Registry:
     def release_held(self) -> None:
         """Call before the user's code runs, so that it can free classes, texts and numbers."""
         self.saved_classes = []
-        drop_costly_witnesses(self.units.values())
+        release_values_if_short(self.units.values())
 
     def forget(self) -> list:
         """Forgets the units that the next capture can make anew; their ids."""

@@ -2,9 +2,9 @@
 
 A Witness goes through all objects from the unit's names on, level by level, in C: what each object
 holds must be the very objects that it held when the unit was pickled. Numbers and texts are held
-meanwhile, so that none of them can be gone and another one be in its place. All other objects are
-known by their address only; one that is gone and replaced by another with the same content is no
-change of the state.
+meanwhile, so that none of them can be gone and another one be in its place. When memory is short,
+their values are compared instead, which is slower. All other objects are known by their address
+only; one that is gone and replaced by another with the same content is no change of the state.
 
 Objects are looked at a thousand at a time. Where only what a few of these hold has changed, the
 unit travels as it was before, with a patch; see patches.py.
@@ -17,6 +17,7 @@ import enum
 import gc
 import itertools
 import logging
+import marshal
 import sys
 import types
 import weakref
@@ -40,6 +41,8 @@ HELD_BYTES = 128 * 1024 * 1024
 HELD_SHARE = 1 / 10
 # About what a number or a text takes, apart from its characters.
 LEAF_BYTES = 32
+TEXTS = frozenset((str, bytes))
+NUMBERS = frozenset((int, float))
 LEAF = 'leaf'
 LEAVES = (
     int, float, complex, bool, str, bytes, range, types.CodeType, types.ModuleType, type(None),
@@ -110,7 +113,8 @@ class Kinds(dict):
 class Piece:
     """What some objects of one kind held."""
 
-    __slots__ = ('kind', 'in_order', 'types', 'content', 'picks', 'picked', 'leaves', 'places')
+    __slots__ = (
+        'kind', 'in_order', 'types', 'content', 'picks', 'picked', 'leaves', 'values', 'places')
 
     def __init__(self, kind, group, memo):
         self.kind = kind
@@ -120,6 +124,8 @@ class Piece:
         self.picks = []
         self.picked = 0
         self.leaves = []
+        # `hash_of_values` of the texts and numbers, once they are no longer among the leaves
+        self.values = None
         # of the objects in the pickle
         self.places = array.array('i', map(memo.index_of, group))
 
@@ -152,6 +158,17 @@ class Piece:
                     itertools.chain.from_iterable(map(dict.values, group)))
         return held, hash((addresses(held), sizes))
 
+    def release_values(self) -> None:
+        if self.values is None:
+            self.values = hash_of_values(self.leaves)
+            released = TEXTS | NUMBERS
+            self.leaves = [each for each in self.leaves if type(each) not in released]
+
+    def has_other_values(self, group: list, held: list) -> bool:
+        """Whether other texts or numbers have taken the addresses of the released ones."""
+        members = itertools.chain.from_iterable(group) if self.kind == 'flat' else held
+        return self.values is not None and self.values != hash_of_values(members)
+
     def pick(self, held):
         """(kind, objects) of what is met here for the first time."""
         return [(kind, list(itertools.compress(held, mask))) for kind, mask in self.picks]
@@ -162,7 +179,7 @@ class Piece:
             return None
         self.in_order = self.kind != 'list' and self.are_in_order(group)
         held, self.content = self.held_by(group)
-        self.leaves = list(filter(is_data, held))
+        self.leaves, self.values = list(filter(is_data, held)), None
         # What leads to other objects must lead to the same ones, from the same place.
         if any(len(mask) != len(held) for _, mask in self.picks):
             return None
@@ -171,6 +188,17 @@ class Piece:
 
 def hash_of(picked):
     return hash(tuple([addresses(objects) for _, objects in picked]))
+
+
+def hash_of_values(members: Iterable[Any]) -> int:
+    """Of the texts and numbers among these, in their order. `hash` takes 0.0 for -0.0."""
+    kinds = TEXTS | NUMBERS
+    rest, hashes = (each for each in members if type(each) in kinds), []
+    while some := list(itertools.islice(rest, PIECE)):
+        texts = tuple([each for each in some if type(each) in TEXTS])
+        numbers = [each for each in some if type(each) in NUMBERS]
+        hashes.append((hash(texts), hash(marshal.dumps(numbers, 2)), hash(tuple(map(type, some)))))
+    return hash(tuple(hashes))
 
 
 def pieces_of(groups):
@@ -182,9 +210,9 @@ def pieces_of(groups):
 def text_bytes(held):
     """About how much memory is kept with these, if some of them are texts."""
     BUDGET.check()
-    if {str, bytes}.isdisjoint(map(type, held)):
+    if TEXTS.isdisjoint(map(type, held)):
         return 0
-    return sum(len(each) for each in held if type(each) in (str, bytes))
+    return sum(len(each) for each in held if type(each) in TEXTS)
 
 
 class Builder:
@@ -234,7 +262,6 @@ class Builder:
             self.owned.add(id(each))
             return 'owned'
         if kind in ('list', 'sized') and self.is_flat(each):
-            piece.leaves += each
             return 'flat'
         return kind
 
@@ -286,6 +313,8 @@ class Witness:
                 piece = Piece(kind, group, memo)
                 held, piece.content = piece.held_by(group)
                 builder.choose(piece, held)
+                if kind == 'flat':
+                    piece.leaves = list(itertools.chain.from_iterable(group))
                 picked = piece.pick(held)
                 piece.picked = hash_of(picked)
                 for kind, objects in picked:
@@ -337,7 +366,7 @@ class Witness:
                 if addresses(list(map(type, group))) != piece.types:
                     return None
                 held, content = piece.held_by(group)
-                if content != piece.content:
+                if content != piece.content or piece.has_other_values(group, held):
                     held = piece.take_change(group)
                     if held is None:
                         return None
@@ -365,19 +394,16 @@ def find_witness(run, values, nbytes, memo):
         return None
 
 
-def drop_costly_witnesses(records: Iterable[Any]) -> None:
-    """Drops the largest witnesses of these UnitRecords while memory is short.
+def release_values_if_short(records: Iterable[Any]) -> None:
+    """Makes the witnesses of these UnitRecords let go of texts and numbers, if memory is short.
 
     After `rows = None`, a witness keeps the texts of `rows` until the cell ends. A cell that then
     reads new rows would need twice the memory that it needs in plain Jupyter.
     """
-    witnessed = [record for record in records if record.witness]
-    excess = sum(record.witness.held_bytes for record in witnessed)
-    if excess < MEMORY_CHECK_BYTES:
+    witnesses = [record.witness for record in records if record.witness]
+    held_bytes = sum(witness.held_bytes for witness in witnesses)
+    if held_bytes < MEMORY_CHECK_BYTES or held_bytes <= HELD_SHARE * host_room():
         return
-    excess -= HELD_SHARE * host_room()
-    witnessed.sort(key=attrgetter('witness.held_bytes'))
-    while excess > 0 and witnessed:
-        record = witnessed.pop()
-        excess -= record.witness.held_bytes
-        record.witness = False
+    for witness in witnesses:
+        for piece in itertools.chain.from_iterable(witness.levels):
+            piece.release_values()
