@@ -26,6 +26,8 @@ const CAUSES: Readonly<Record<PlannerWaitCause, string>> = {
   'waiting-cell': 'A cell that waits for more memory holds the rest, and goes first.',
   stuck:
     'Another notebook keeps GPU memory, because its kernel can be neither parked nor restarted without loss.',
+  'stuck-growing':
+    'Notebooks that cannot give way are on its GPU, and may grow as large as others here. It starts beside them after 30 minutes at the latest, if memory is free. For a small model, ask for a part of a GPU, as with %%gpus 0.1.',
   busy: 'A notebook on its GPU runs a cell without a GPU, and cannot give way yet.',
   'just-used': 'A notebook on its GPU was in use recently, and gives way if it stays idle.',
   crowded:

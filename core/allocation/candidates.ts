@@ -7,7 +7,6 @@ import type { Execution } from '../state/execution.ts';
 import {
   deviceIdsInBits,
   hasCudaStarted,
-  isOnGpu,
   type MemoryClaim,
   processInContainer,
   type TrackedProcess,
@@ -17,6 +16,7 @@ import { type Host, isGpuOpenForSharing, leasedDeviceBits } from '../state/host.
 import { gpuBitsReservedForOthers } from '../state/preemption-nominations.ts';
 import { gpuUseOf, isReplicaAvailable, type Session } from '../state/session.ts';
 import type { SchedulerState } from '../state/state.ts';
+import { freeableMb } from './stuck-neighbours.ts';
 
 /** Lists the GPUs that a notebook could use, and what runs on them. */
 
@@ -119,23 +119,6 @@ export function candidateGpuSizeMb({ host, gpu }: PlacementCandidate): number {
 
 function usableMb(candidate: PlacementCandidate): number {
   return candidateGpuSizeMb(candidate) - candidate.host.gpus[candidate.gpu]!.outsideMb;
-}
-
-/**
- * The GPU's usable memory, minus the memory of neighbouring processes that can be neither parked
- * nor restarted.
- */
-function freeableMb({ sessions }: SchedulerState, candidate: PlacementCandidate): number {
-  const { host, gpu, proc } = candidate;
-  let mb = usableMb(candidate);
-  for (const other of host.processes) {
-    // No process can be restarted while its cell waits for memory, but most can once the cell ends.
-    if (other.isBusy && !sessions[other.session]!.pinned) continue;
-    const isStuck = other.state === 'stuck' || !(other.canPark || other.canRestart);
-    if (other !== proc && isStuck && isOnGpu(other) && other.cards.includes(gpu))
-      mb -= other.keptMb / other.cards.length - (other.cacheMb ?? 0);
-  }
-  return Math.max(0, mb);
 }
 
 /** Whether the cell may join the GPU: no cell has all of it, and none has reserved it. */

@@ -56,7 +56,8 @@ export function commitPlan(state: SchedulerState, cell: Execution, plan: CellPla
   allocateShared(state, cell, host, deviceIdsInBits(plan.devices)[0]!, plan.claim);
   if (cell.state === 'suspended') return;
   if (plan.isOverflow) host.overflowedAt = state.now;
-  state.memory.started?.(gpuUseOf(session));
+  const { container } = session.replicas[plan.replica]!;
+  state.memory.started?.(gpuUseOf(session), processInContainer(host, container));
 }
 
 /** Frees the GPUs that are held for the container's process, so that its cell gets them. */

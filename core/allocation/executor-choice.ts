@@ -2,6 +2,8 @@ import { processBlockedFromItsGpus, replicaHostHasRoom } from '../gpus/gpu-affin
 import { warmGpuMillis } from '../gpus/save-and-move-estimates.ts';
 import { hasBusyGpus, wouldDepleteBuffer } from '../hosts/buffer-hosts.ts';
 import { subscriptionRatioWith } from '../hosts/subscription-ratio.ts';
+import { minBy } from '../min-by.ts';
+import { sharedPolicy } from '../policies/shared.ts';
 import { askPolicyForExecutor } from '../policy-calls/policy-hooks.ts';
 import type { Execution } from '../state/execution.ts';
 import { hasCudaStarted, processInContainer } from '../state/gpu.ts';
@@ -106,7 +108,36 @@ function policyExecutor(
   const host = able.includes(lastReplica) ? state.hosts[replicas[lastReplica]!.host] : undefined;
   const isPinned =
     host !== undefined && processInContainer(host, lastContainer)?.canRestart === false;
-  return isPinned ? lastReplica : askPolicyForExecutor(state, session, execution, able);
+  if (isPinned) return lastReplica;
+  const chosen = askPolicyForExecutor(state, session, execution, able);
+  if (chosen === undefined || !spreadsNotebook(state, session, execution)) return chosen;
+  const loadOf = (index: number): number => notebooksPerGpu(state, replicas[index]!.host);
+  return loadOf(chosen) < 1 ? chosen : minBy(able, (index) => [loadOf(index)]);
+}
+
+/**
+ * Whether this is a notebook's first cell, and takes no GPU. It may tie the notebook to its host,
+ * and a class would then have the GPUs of one server. Rented hosts are kept full instead.
+ */
+function spreadsNotebook(
+  { config, policy }: SchedulerState,
+  { lastReplica }: Session,
+  { need }: Execution,
+): boolean {
+  const isBuiltIn = config.gpuSharing === 'managed' && policy.executor === sharedPolicy.executor;
+  return lastReplica === -1 && need.gpuMillis === 0 && config.fixed && isBuiltIn;
+}
+
+/** Counts the notebooks whose present or last cell has run on the host. */
+function notebooksPerGpu(state: SchedulerState, id: number): number {
+  const { containers, gpus } = state.hosts[id]!;
+  const used = containers.filter((container) => {
+    const session = state.sessions[state.containers.get(container)!.session];
+    if (session === undefined) return false;
+    const { lastContainer, active } = session;
+    return lastContainer === container || state.executions.slots[active]?.container === container;
+  });
+  return gpus.length === 0 ? Infinity : used.length / gpus.length;
 }
 
 /**

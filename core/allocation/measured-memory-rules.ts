@@ -14,6 +14,7 @@ import { neededMbOf } from '../state/idle-gpu-state.ts';
 import type { MemoryBookingRules } from '../state/memory-booking-rules.ts';
 import { gpuUseOf, type ObservedGpuUse } from '../state/session.ts';
 import type { SchedulerState } from '../state/state.ts';
+import { freeableMb } from './stuck-neighbours.ts';
 import { largestSweepJobMb, MAX_SWEEP_MEASURING_MS } from './sweep-job-admission.ts';
 
 /** Decides how much memory a cell gets on a shared GPU, from what hosts have measured. */
@@ -35,13 +36,21 @@ export const MEASURED_MEMORY_RULES: MemoryBookingRules<SchedulerState> = {
     if (proc.claim !== undefined) rebook(state, state.executions.slots[session.active]!, proc);
   },
   ended(use, proc, keeps) {
-    if (!hasCudaStarted(proc)) use.neededMb = 0;
+    if (!hasCudaStarted(proc)) use.neededMb = newProcessMb(use);
     else if (keeps !== undefined) use.neededMb = Math.max(keeps.owedMb ?? 0, neededMbOf(proc!));
   },
+  started(use, proc) {
+    if (hasCudaStarted(proc)) use.failedMb = undefined;
+  },
   reset(use) {
-    use.neededMb = 0;
+    use.neededMb = newProcessMb(use);
   },
 };
+
+/** Without the failed size, a restarted notebook would grow beside stuck ones, and fail again. */
+function newProcessMb({ failedMb = 0 }: ObservedGpuUse): number {
+  return withMarginMb(failedMb);
+}
 
 function claimOf(
   state: SchedulerState,
@@ -57,8 +66,12 @@ function claimOf(
   const knownMb = Math.min(usableMb, Math.max(comingMb(cell, use, gpu, proc), awaitedMb(cell)));
   const forMs = PROMISE_MS + Math.round(loadEstimateMs(state, knownMb));
   // The turn must last until the cell is past the point at which it failed.
-  if (repeat !== undefined)
-    return { needMb: usableMb, spareMb: 0, forMs: forMs + 2 * use.lastRunMs };
+  if (repeat !== undefined) {
+    // Stuck neighbours may stay if they leave more than the size at which the cell has failed.
+    const freeMb = freeableMb(state, { host, gpu, proc });
+    const needMb = freeMb >= withMarginMb(use.failedMb ?? Infinity) ? freeMb : usableMb;
+    return { needMb, spareMb: 0, forMs: forMs + 2 * use.lastRunMs };
+  }
   const wantedMb = hasCudaStarted(proc) ? 0 : CUDA_CONTEXT_MB;
   const spareFor = (needMb: number): number => Math.max(0, Math.floor(wantedMb - needMb));
   const promise = (needMb: number, ms = forMs): MemoryClaim => ({

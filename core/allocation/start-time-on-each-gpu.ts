@@ -28,8 +28,18 @@ import {
 } from './candidates.ts';
 import { type HandoverPlan, type HandoverStep, planHandover } from './handover.ts';
 import { hostViewForHandover } from './handover-host-view.ts';
+import {
+  awaitsStuckNeighbours,
+  crowdsStuckNeighbours,
+  MAX_GROWTH_WAIT_MS,
+} from './stuck-neighbours.ts';
 import { sweepJobMayStartAt } from './sweep-job-admission.ts';
-import { evictionAllowedAt, newcomerAdmissionTime, waitingSince } from './thrashing-prevention.ts';
+import {
+  evictionAllowedAt,
+  inLineSince,
+  newcomerAdmissionTime,
+  waitingSince,
+} from './thrashing-prevention.ts';
 
 /** Finds the GPUs on which a cell can start beside others, and when. */
 
@@ -107,6 +117,10 @@ export function offerForCandidate(
   if (!isGpuOpenToCell(state, cell, candidate)) return refuse(whyClosed(candidate));
   const admittedAt = newcomerAdmissionTime(state, cell, candidate);
   if (admittedAt !== undefined && admittedAt > state.now) return refuse('crowded', admittedAt);
+  if (awaitsStuckNeighbours(state, cell, candidate)) return refuse('stuck');
+  const crowds = crowdsStuckNeighbours(state, cell, candidate);
+  const triesAt = inLineSince(state, cell, host) + MAX_GROWTH_WAIT_MS;
+  if (crowds && triesAt > state.now) return refuse('stuck-growing', triesAt);
   const claim = memoryClaimAt(state, cell, candidate);
   if (isFullOfCells(host, gpu, claim)) return refuse('running-cells');
   const handover = planHandover(hostViewForHandover(state, host), proc, [gpu], claim);
@@ -120,7 +134,7 @@ export function offerForCandidate(
   const pushesOut =
     !hasCudaStarted(proc) && steps.some(({ kind, of }) => kind === 'end' && of !== proc);
   const promise = outlasting(state, candidate, claim, handover);
-  const plan = sharedGpuPlan(candidate, promise, admittedAt !== undefined || pushesOut);
+  const plan = sharedGpuPlan(candidate, promise, admittedAt !== undefined || crowds || pushesOut);
   const cause = joinsAt > evictsAt ? 'sweep-unmeasured' : 'just-used';
   return { candidate, readyAt: Math.max(evictsAt, joinsAt), cause, plan, steps };
 }

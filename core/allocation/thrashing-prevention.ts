@@ -132,7 +132,11 @@ function sizeMb({ memory, sessions }: SchedulerState, proc: TrackedProcess): num
 }
 
 /** Each newcomer that pushes a notebook out of the host restarts the wait of the others. */
-function inLineSince(state: SchedulerState, cell: Execution, { overflowedAt = 0 }: Host): number {
+export function inLineSince(
+  state: SchedulerState,
+  cell: Execution,
+  { overflowedAt = 0 }: Host,
+): number {
   return Math.max(waitingSince(state, cell), overflowedAt);
 }
 

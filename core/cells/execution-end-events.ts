@@ -2,6 +2,7 @@ import { chooseExecutor } from '../allocation/executor-choice.ts';
 import { simulateUserOomReaction } from '../allocation/plain-sharing-offers.ts';
 import { checkDueOrScheduleReview } from '../allocation/review-shared-gpus.ts';
 import { learnGpuUseFromCellEnd } from '../allocation/shared-gpu-reports.ts';
+import { learnFailedSize, simulateRestart } from '../allocation/stuck-neighbours.ts';
 import type {
   ExecutionFailed,
   ExecutionReleased,
@@ -132,15 +133,17 @@ export function handleMemoryExhausted(
   if (session === undefined) return;
   state.totals.oomErrors++;
   state.memory.exhausted?.(gpuUseOf(session));
+  const isPlain = state.config.gpuSharing === 'plain';
+  const besideStuck = isPlain ? undefined : learnFailedSize(state, session);
   const execution = repeat && current(state, repeat.execution, repeat.ticket);
   if (!execution) return;
-  const isPlain = state.config.gpuSharing === 'plain';
   discardRun(state, execution);
   if (isPlain) simulateUserOomReaction(state, execution, repeat.neededMb);
   const { sharing } = execution;
-  if (sharing !== undefined) sharing.repeat = 'lacked-memory';
+  const restarts = besideStuck && simulateRestart(state, besideStuck, repeat.neededMb);
+  if (sharing !== undefined) sharing.repeat = restarts ? undefined : 'lacked-memory';
   recordDelayReason(execution, 'out-of-memory');
-  retryExecution(state, execution, !isPlain);
+  retryExecution(state, execution, !isPlain && besideStuck === undefined);
 }
 
 /**

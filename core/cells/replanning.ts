@@ -47,7 +47,7 @@ export function stillWaitsForMemory(
  * GPU. A reservation is reported before either, and so may hide them.
  */
 function dependsOnOtherGpus(cause: PlannerWaitCause): boolean {
-  return cause === 'crowded' || cause === 'just-used' || cause === 'reserved';
+  return ['crowded', 'stuck-growing', 'just-used', 'reserved'].includes(cause);
 }
 
 /** Whether the time `at` has come. If not, the session's waiting cell is planned again by then. */

@@ -48,6 +48,8 @@ export type PlannerWaitCause =
   | 'stuck'
   | 'busy'
   | 'just-used'
+  /** a newcomer leaves room for stuck notebooks to grow; see `crowdsStuckNeighbours` */
+  | 'stuck-growing'
   /** admission control holds the cell back, because the host is full; see `newcomerAdmissionTime` */
   | 'crowded'
   /** the job may not yet join its user's other jobs on the GPU; see `sweepJobMayStartAt` */

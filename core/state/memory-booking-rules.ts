@@ -23,6 +23,6 @@ export interface MemoryBookingRules<S> {
   ): void;
   /** The user has restarted the kernel. */
   reset(use: ObservedGpuUse): void;
-  started?(use: ObservedGpuUse): void;
+  started?(use: ObservedGpuUse, proc: TrackedProcess | undefined): void;
   exhausted?(use: ObservedGpuUse): void;
 }

@@ -45,6 +45,11 @@ interface PeakRecord {
 export interface ObservedGpuUse extends PeakRecord {
   /** see `neededMbOf`; it outlives the process, and is absent or 0 if unknown */
   neededMb?: number | undefined;
+  /**
+   * The memory that was too little for a cell beside stuck notebooks. It is kept until a later cell
+   * starts in a process that has used the GPU, so it outlasts a restart.
+   */
+  failedMb?: number | undefined;
   /** see `IdleGpuState`; absent until a host has measured it */
   load?: number | undefined;
   lastRunMs: number;
@@ -195,6 +200,7 @@ export function gpuUseOf(session: Session): ObservedGpuUse {
     lastRunMs: 0,
     usualRunMs: 0,
     neededMb: undefined,
+    failedMb: undefined,
     load: undefined,
   };
   return session.gpuUse;

@@ -38,15 +38,21 @@ onPretend(
 
 onPretend(
   test,
-  'an out-of-memory error says how much memory unparkable idle notebooks hold',
+  'an out-of-memory error says how much memory stuck notebooks hold, and its repeat waits',
   async () => {
     const lab = await Lab.up(1, ['parking=false']);
     try {
       const ann = await lab.notebook(3_000);
       await ann.printed('begun = (n for n in range(3)); next(begun)');
       await lab.untilState(ann, 'stuck');
-      const error = await (await lab.notebook()).failure('tiny.malloc(6000)');
-      assert.match(error, 'But 3.3 GB stay with idle notebooks');
+      const bob = await lab.notebook();
+      assert.match(await bob.failure('tiny.malloc(6000)'), '3.3 GB stay with idle notebooks');
+      const repeat = bob.printed('tiny.malloc(6000)');
+      await lab.until('the repeat waits', async () =>
+        (await lab.host.system.kernel(bob.id)).why?.includes('neither parked nor restarted'),
+      );
+      await ann.printed('del begun');
+      await repeat;
     } finally {
       await lab.stop();
     }

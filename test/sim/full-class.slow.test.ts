@@ -13,8 +13,7 @@ async function meanOf(name: string): Promise<{ lost: number; restarts: number }>
   const mean = { lost: 0, restarts: 0 };
   for (const seed of SEEDS) {
     const trace = synthesize({ profile: 'class', sessions: 20, hours: 24, seed });
-    // With the default share, notebooks that cannot move fill a GPU on one of these days.
-    const options = { parking: false, stayingShare: 0.25, seed };
+    const options = { parking: false, seed };
     const config = buildRunConfig(policy, serverConfig(DEFAULT_SERVER), options);
     const { summary } = await simulateToFolder({ trace, policy, config });
     assert.is(summary['completed'], summary['cells']);

@@ -171,9 +171,7 @@ export class SharedGpuCellMonitor {
     const cause = whyNoRoom
       ? ` Asking for room is off, because ${whyNoRoom}: tell your administrator.`
       : '';
-    this.#say(
-      `${failure} ${where}.${outside} ${this.#advice(wasShared)}${this.#stuckText()}${cause}`,
-    );
+    this.#say(`${failure} ${where}.${outside} ${this.#advice(wasShared)}${cause}`);
   }
 
   /** A library that reads the free memory may refuse with an error of its own, and never allocate. */
@@ -182,20 +180,21 @@ export class SharedGpuCellMonitor {
     this.isExhausted = true;
     devices.ranOutOfMemory(true);
     this.#say(
-      `this cell read the free memory of a GPU that it shared, and may have failed for lack of it. Others had used ${gbText(devices.shownTakenMb())}. ${this.#advice(true)}${this.#stuckText()} With %%gpus 1, a cell always has the whole GPU.`,
+      `this cell read the free memory of a GPU that it shared, and may have failed for lack of it. Others had used ${gbText(devices.shownTakenMb())}. ${this.#advice(true)} With %%gpus 1, a cell always has the whole GPU.`,
     );
-  }
-
-  #stuckText(): string {
-    const stuckMb = this.#deps.devices.stuckMb();
-    if (stuckMb === 0) return '';
-    return ` But ${gbText(stuckMb)} stay with idle notebooks that can be neither parked nor restarted, as when RAM is short; nbos status lists them as stuck.`;
   }
 
   #advice(wasShared: boolean): string {
     if (this.#isJob) return 'For a whole GPU, use nbos run --gpus 1.';
-    const held = wasShared ? '' : unsavedStateText(this.#deps.table.log);
-    return held === ''
+    const held = unsavedStateText(this.#deps.table.log);
+    const stuckMb = this.#deps.devices.stuckMb();
+    if (stuckMb > 0) {
+      const again = `${gbText(stuckMb)} stay with idle notebooks that can be neither parked nor restarted; nbos status lists them as stuck. Run it again unchanged, and it waits for more memory.`;
+      return held === ''
+        ? again
+        : `${again} Your notebook cannot change GPUs (${held}), so that wait may be long, and the cell fails again if a neighbour already waits for yours. After a restart of the kernel, which loses your variables, it waits for any GPU with more room.`;
+    }
+    return wasShared || held === ''
       ? 'Run it again unchanged, and it gets a turn with all the memory that can be freed.'
       : `Moving to the other GPU would lose ${held}. Delete that, and run the cell again.`;
   }

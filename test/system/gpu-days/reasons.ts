@@ -48,6 +48,7 @@ const GROUNDS: Partial<Record<PlannerWaitCause | PreemptionObjection, (world: Wo
     'running-cells': ({ beside }) => beside.some(runs),
     'waiting-cell': ({ beside }) => beside.some(({ is, heldMb }) => is === 'queued' && heldMb > 0),
     stuck: ({ beside }) => beside.some((each) => !runs(each) && each.heldMb > 0 && !each.canLeave),
+    'stuck-growing': ({ beside }) => beside.some((each) => each.heldMb > 0 && !each.canLeave),
     crowded: ({ beside, canPark }) => !canPark && beside.some(({ heldMb }) => heldMb > 0),
     'just-used': ({ beside }) => beside.some((each) => !runs(each) && each.heldMb > 0),
     reserved: ({ others }) => others.some(({ is }) => is === 'queued'),

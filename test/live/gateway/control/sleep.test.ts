@@ -465,7 +465,7 @@ scenario(
     kit.agents.saved.clear();
     client.run('print 1');
     await until(() => kernel.life.lastFailure !== '' || !kernel.restoring, 'the store was asked');
-    assert.match(kit.controlPlane.waiting.reasonOf(kernel), /does not have it/);
+    assert.match(kit.controlPlane.waiting.textsOf(kernel, 'owner').reason, /does not have it/);
     kit.agents.saved.set(id, saved);
     assert.is(await countUnderNextGateway(), 2);
   },

@@ -115,7 +115,8 @@ test('a waiting cell is told about the excluded GPU', async () => {
   unfit.set('h1', [{ gpu: 0, ...FOREIGN }]);
   await until(() => stateOf('h1').excludedDevices === 1, 'it is out');
   new Client('a').attach(controlPlane, kernel).run('print 1');
-  const reason = (): string => controlPlane.waiting.reasonOf(controlPlane.table.get(kernel)!);
+  const reason = (): string =>
+    controlPlane.waiting.textsOf(controlPlane.table.get(kernel)!, 'owner').reason;
   await until(() => reason().includes('GPU 0 of h1 is out of use: process 7'), 'the cell is told');
 });
 

@@ -1,0 +1,117 @@
+import { availableGpuMb, withMarginMb } from '../gpus/memory-booking.ts';
+import { parkedBudgetMb } from '../gpus/parking-budget.ts';
+import { recordProcessEnded } from '../gpus/process-tracking.ts';
+import { markHostDirty } from '../state/dirty-marks.ts';
+import type { Execution } from '../state/execution.ts';
+import { hasCudaStarted, isOnGpu, processInContainer, type TrackedProcess } from '../state/gpu.ts';
+import type { Host } from '../state/host.ts';
+import { neededMbOf } from '../state/idle-gpu-state.ts';
+import { gpuUseOf, type Session } from '../state/session.ts';
+import type { SchedulerState } from '../state/state.ts';
+
+/** Rules for a shared GPU with stuck notebooks, which can be neither parked nor restarted. */
+
+/** Notebooks are expected to grow to a size once this many on their host have reached it. */
+const ALIKE = 3;
+/** That size is a guess, so a newcomer tries the GPU anyway after this time. */
+export const MAX_GROWTH_WAIT_MS = 30 * 60_000;
+
+interface Place {
+  readonly host: Host;
+  readonly gpu: number;
+  readonly proc: TrackedProcess;
+}
+
+function isStuck(state: SchedulerState, host: Host, proc: TrackedProcess): boolean {
+  if (proc.state !== 'resident') return proc.state === 'stuck';
+  // No process can be restarted while its cell waits for memory, but most can once the cell ends.
+  if (proc.canRestart || (proc.isBusy && !state.sessions[proc.session]!.pinned)) return false;
+  if (!proc.canPark) return true;
+  let roomMb = parkedBudgetMb(state, host);
+  for (const other of host.processes)
+    if (other.state === 'parked' && !other.canRestart) roomMb -= other.keptMb;
+  return proc.keptMb - (proc.cacheMb ?? 0) > roomMb;
+}
+
+function stuckNeighbours(state: SchedulerState, { host, gpu, proc }: Place): TrackedProcess[] {
+  return host.processes.filter(
+    (each) =>
+      each !== proc && isOnGpu(each) && each.cards.includes(gpu) && isStuck(state, host, each),
+  );
+}
+
+/** The GPU's usable memory, minus what stuck neighbours keep after emptying their caches. */
+export function freeableMb(state: SchedulerState, place: Place): number {
+  const { memoryMb, outsideMb } = place.host.gpus[place.gpu]!;
+  let mb = memoryMb - outsideMb;
+  for (const { keptMb, cards, cacheMb = 0 } of stuckNeighbours(state, place))
+    mb -= keptMb / cards.length - cacheMb;
+  return Math.max(0, Math.floor(mb));
+}
+
+/**
+ * Whether a notebook that starts CUDA here would leave stuck neighbours too little room to grow.
+ * Half-built models that cannot leave would otherwise fill the GPU, and none could be finished.
+ */
+export function crowdsStuckNeighbours(
+  state: SchedulerState,
+  cell: Execution,
+  place: Place,
+): boolean {
+  // A cell that asks for a fraction of a GPU has said how large it is.
+  if (hasCudaStarted(place.proc) || cell.state === 'suspended' || cell.need.gpuMillis < 1000)
+    return false;
+  const stuck = stuckNeighbours(state, place).length;
+  if (stuck === 0) return false;
+  const { processes, gpus } = place.host;
+  const grownMb = processes.map(neededMbOf).sort((a, b) => b - a)[ALIKE - 1] ?? 0;
+  return (stuck + 1) * grownMb > gpus[place.gpu]!.memoryMb - gpus[place.gpu]!.outsideMb;
+}
+
+/**
+ * Whether a repeated cell should wait until stuck neighbours free memory, because it would fail
+ * again. Of two stuck notebooks only one waits, or each could wait for the other.
+ */
+export function awaitsStuckNeighbours(
+  state: SchedulerState,
+  cell: Execution,
+  place: Place,
+): boolean {
+  if (cell.state === 'suspended' || cell.sharing?.repeat !== 'lacked-memory') return false;
+  const { failedMb } = gpuUseOf(state.sessions[cell.session]!);
+  if (failedMb === undefined || freeableMb(state, place) >= withMarginMb(failedMb)) return false;
+  const stuck = stuckNeighbours(state, place);
+  const waits = ({ session }: TrackedProcess): boolean => {
+    const other = state.executions.slots[state.sessions[session]!.active];
+    return other?.state === 'gpu-wait' && other.sharing?.repeat === 'lacked-memory';
+  };
+  return stuck.length > 0 && !(isStuck(state, place.host, place.proc) && stuck.some(waits));
+}
+
+/**
+ * Call when the session's running cell has run out of memory. If its GPU has stuck neighbours,
+ * remembers the size that was too small, and returns the place.
+ */
+export function learnFailedSize(state: SchedulerState, session: Session): Place | undefined {
+  const cell = state.executions.slots[session.active];
+  const host = cell?.claim && state.hosts[cell.ranOn];
+  const proc = host && processInContainer(host, cell.container);
+  if (proc === undefined) return undefined;
+  const place = { host: host!, gpu: cell!.sharedDevice, proc };
+  if (stuckNeighbours(state, place).length === 0) return undefined;
+  gpuUseOf(session).failedMb = Math.max(proc.keptMb, availableGpuMb(place.host, place.gpu, proc));
+  return place;
+}
+
+/**
+ * A simulated user whose notebook is stuck without enough room restarts its kernel, as the error's
+ * note advises, and as she does under plain sharing. Returns whether she does.
+ */
+export function simulateRestart(state: SchedulerState, place: Place, neededMb: number): boolean {
+  const { host, proc } = place;
+  if (!isStuck(state, host, proc) || freeableMb(state, place) >= neededMb) return false;
+  recordProcessEnded(proc, 'ended');
+  markHostDirty(state, host.id);
+  state.memory.reset(gpuUseOf(state.sessions[proc.session]!));
+  return true;
+}
