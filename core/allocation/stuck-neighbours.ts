@@ -23,9 +23,9 @@ interface Place {
 }
 
 function isStuck(state: SchedulerState, host: Host, proc: TrackedProcess): boolean {
-  if (proc.state !== 'resident') return proc.state === 'stuck';
   // No process can be restarted while its cell waits for memory, but most can once the cell ends.
-  if (proc.canRestart || (proc.isBusy && !state.sessions[proc.session]!.pinned)) return false;
+  if (proc.isBusy && !state.sessions[proc.session]!.pinned) return false;
+  if (proc.state !== 'resident' || proc.canRestart) return proc.state === 'stuck';
   if (!proc.canPark) return true;
   let roomMb = parkedBudgetMb(state, host);
   for (const other of host.processes)
