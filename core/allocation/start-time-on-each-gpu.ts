@@ -117,7 +117,6 @@ export function offerForCandidate(
   if (!isGpuOpenToCell(state, cell, candidate)) return refuse(whyClosed(candidate));
   const admittedAt = newcomerAdmissionTime(state, cell, candidate);
   if (admittedAt !== undefined && admittedAt > state.now) return refuse('crowded', admittedAt);
-  if (awaitsStuckNeighbours(state, cell, candidate)) return refuse('stuck');
   const crowds = crowdsStuckNeighbours(state, cell, candidate);
   const triesAt = inLineSince(state, cell, host) + MAX_GROWTH_WAIT_MS;
   if (crowds && triesAt > state.now) return refuse('stuck-growing', triesAt);
@@ -125,6 +124,7 @@ export function offerForCandidate(
   if (isFullOfCells(host, gpu, claim)) return refuse('running-cells');
   const handover = planHandover(hostViewForHandover(state, host), proc, [gpu], claim);
   if (handover.blockers.length > 0) return refuse(whyBlocked(state, candidate, handover.blockers));
+  if (awaitsStuckNeighbours(state, cell, candidate)) return refuse('stuck');
   if (handover.isShort && cell.state !== 'suspended' && hasQueuedCell(state, candidate))
     return refuse('waiting-cell');
   const { steps } = handover;

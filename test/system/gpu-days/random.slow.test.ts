@@ -39,6 +39,8 @@ const LIBRARY_REGRESSIONS = Object.values({
   'a notebook that fills a GPU waits for admission beside an empty one': 600_100_452,
   'a GPU that was left out for its suspended cell gets room': 800_100_310,
   "a neighbour closes just before the host's refusal arrives": 800_102_070,
+  'a repeat starts although a stuck neighbour leaves it no more room': 930_100_790,
+  'a repeat is told of a stuck notebook whose cell is still running': 930_100_166,
 });
 /** The second run of a cell gets a turn on a whole GPU. */
 const MAX_RUNS = 2;

@@ -491,6 +491,10 @@ export class Kernel {
     if (this.process.gpu !== -1) devices.bind([this.#gpu]);
     if (!isFine) devices.ranOutOfMemory(true);
     const isHopeless = this.#room === 'too-large' && !devices.hasRoomierGpu();
+    if (!isFine && !isHopeless) {
+      site.heartbeat();
+      site.post({ kind: 'memory-exhausted', session });
+    }
     this.#repeats.ended(code, isFine || isHopeless ? 'fine' : 'lacked-memory');
     this.phase = 'idle';
     this.#isInCell = false;
