@@ -218,11 +218,16 @@ async function failover(system: System): Promise<BenchResult> {
   await client.run('data = bytearray(100 << 20); data[7] = 1', { limitMs: 60_000 });
   const times: number[] = [];
   for (let round = 0; round < 3; round++) {
-    const { executor, replicas } = await system.kernel(id);
+    // A cell this large is saved in the pause after it.
+    const { executor, replicas } = await system.until('the state is saved', async () => {
+      const known = await system.kernel(id);
+      return known.stateBytes >= 100 << 20 && known.pinned.length === 0 && known;
+    });
     system.kill(replicas.find((replica) => replica.id === executor)?.pid);
     const from = performance.now();
     const { text } = await client.run('print(data[7], len(data))', { limitMs: 60_000 });
-    times.push(text === `1 ${100 << 20}\n` ? (performance.now() - from) / 1000 : 60);
+    if (!text.endsWith(`1 ${100 << 20}\n`)) throw new Error(`after a crash: ${text}`);
+    times.push((performance.now() - from) / 1000);
     await system.until('all replicas run again', async () => {
       const known = await system.kernel(id);
       return known.replicas.every((replica) => replica.process === 'ready');

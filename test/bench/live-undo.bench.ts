@@ -124,7 +124,10 @@ function ratio(
 
 async function besideGigabyte(system: System): Promise<BenchResult[]> {
   const { id, client } = await system.notebook({ KERNEL_GPUS: '0', JPY_SESSION_NAME: '/a.ipynb' });
-  await timed(client, NUMPY, `data = ${array(1_000)}`, 'rates = [1]', 'rates.clear()');
+  await timed(client, NUMPY, `data = ${array(1_000)}`);
+  // Cells that follow a large one at once are saved with it, and cannot be undone singly.
+  await settle(system, id);
+  await timed(client, 'rates = [1]', 'rates.clear()');
   await settle(system, id);
   const { gateway } = await system.status();
   const pids = [gateway, ...(await system.kernel(id)).replicas].map(({ pid }) => pid);
