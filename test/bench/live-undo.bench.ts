@@ -72,7 +72,7 @@ async function settle(system: System, id: string): Promise<void> {
     'it is saved',
     async () => {
       const { store, saving } = await system.kernel(id);
-      return store?.saved === true && saving?.state !== 'verifying';
+      return store?.saved === true && !['lagging', 'verifying'].includes(saving?.state ?? '');
     },
     300_000,
   );
