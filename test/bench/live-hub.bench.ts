@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import { chmodSync, mkdirSync, mkdtempSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { Browser, Page } from 'playwright-core';
 import { WebSocket } from 'ws';
 import { findFreePort } from '../../live/protocol/wire/free-port.ts';
@@ -19,13 +20,16 @@ import { notebookOf } from '../system/clients/served-site.ts';
 import { NotebookClient } from '../system/e2e/notebook-client.ts';
 import { LONG_HOST_TIMEOUT, System } from '../system/e2e/system.ts';
 import { type BenchResult, costRatio, median } from './bench.ts';
-import { proportionalMb, untilQuiet } from './process-tree.ts';
+import { cpuMs, proportionalMb, untilQuiet } from './process-tree.ts';
 
 const USERS = Array.from({ length: Number(process.env['NBOS_USERS'] ?? 30) }, (_, at) => `u${at}`);
 /** So many users sign in with a browser, whose cache is empty. */
 const TIMED = 5;
 const FIRST_UID = 62_000;
 const WAIT_MS = 240_000;
+/** A site that takes less CPU than this has finished starting its users' processes. */
+const IDLE_MS_PER_S = 100 + 10 * USERS.length;
+const IDLE_S = 30;
 const CODE = 'x = 41; print("result", x + 1)';
 
 /** One of the two systems, with the same Python and JupyterLab. */
@@ -61,6 +65,7 @@ export async function run(): Promise<BenchResult[] | string> {
         timeGoal,
       ),
       costRatio(memory, ours.idleMb, hub.idleMb, 'MB', memoryGoal),
+      costRatio(`their CPU, of a core${which}`, ours.idlePercent, hub.idlePercent, '%'),
     );
   }
   return results;
@@ -95,13 +100,16 @@ async function measure(
       pages.push(new WebSocket(`${url}/api/events/subscribe`, { headers }).on('error', () => {}));
       if (hasExtensions) await ask(`${url}/git/settings`, token);
     }
-    await untilQuiet(site.pid);
+    await untilQuiet(site.pid, IDLE_MS_PER_S);
+    const before = cpuMs(site.pid);
+    await sleep(IDLE_S * 1000);
+    const idlePercent = (cpuMs(site.pid) - before) / IDLE_S / 10;
     // An open page holds these WebSockets, and repeats these requests.
     for (const { url, token } of USERS.map(site.of))
       for (const name of ['contents', 'sessions', 'kernelspecs', 'terminals'])
         await ask(`${url}/api/${name}`, token);
     const idleMb = proportionalMb(site.pid);
-    return { firstS: median(seconds), idleMb };
+    return { firstS: median(seconds), idleMb, idlePercent };
   } finally {
     for (const client of clients) client.close(true);
     for (const page of pages) page.terminate();

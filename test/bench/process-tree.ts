@@ -38,11 +38,11 @@ export function ownCpuMs(pid: number): number {
 }
 
 /** Waits until a process and its descendants have finished starting and importing. */
-export async function untilQuiet(pid: number): Promise<void> {
+export async function untilQuiet(pid: number, idleMsPerS = 100): Promise<void> {
   for (let second = 0; second < 600; second++) {
     const before = cpuMs(pid);
     await sleep(1_000);
-    if (cpuMs(pid) - before < 100 && !isWorking(pid)) return;
+    if (cpuMs(pid) - before < idleMsPerS && !isWorking(pid)) return;
   }
   throw new Error(`process ${pid} is still busy after ten minutes`);
 }

@@ -315,7 +315,7 @@ def result_of(command: Command) -> dict:
         return {'code': code, 'reason': f'{error.filename or "the command"}: {error.strerror}'}
     # An empty first output shows that the log is that of a command which has run.
     command.publish('stdout', b'')
-    with memory.watching():
+    with memory.watching(is_server=bool(command.job['extensionServer'])):
         code, reason = command.relay(), ''
     ran_ms = round(1000 * (time.monotonic() - began))
     limits = getattr(command.kernel, 'nbos_limits', None)

@@ -19,6 +19,8 @@ KERNEL_SCORE = 500
 SAMPLE_S = 1
 # Sampling many large processes is slow, and may take only this share of the time.
 SAMPLING_SHARE = 0.01
+# Each user with an open page has an extension server, and it is mostly idle.
+SERVER_SAMPLING_SHARE = 0.001
 # A command that fails this many samples after an OOM kill may have lost a worker to it.
 RECENT_SAMPLES = 10
 KILLED = 137
@@ -86,12 +88,13 @@ class MemoryWatch:
             self.rank(pid, total - own if own == largest else 0)
 
     @contextlib.contextmanager
-    def watching(self) -> Iterator[None]:
+    def watching(self, is_server: bool) -> Iterator[None]:
+        share = SERVER_SAMPLING_SHARE if is_server else SAMPLING_SHARE
         ended = threading.Event()
 
         def watch() -> None:
             took_s = 0.0
-            while not ended.wait(max(SAMPLE_S, took_s / SAMPLING_SHARE)):
+            while not ended.wait(max(SAMPLE_S, took_s / share)):
                 began = time.thread_time()
                 # Old versions of ipykernel come without psutil. Each process then ranks alone.
                 with contextlib.suppress(ImportError):
