@@ -90,18 +90,17 @@ export function reachableGpuCandidates(
   }
   const rules = state.memory;
   const use = gpuUseOf(session);
-  if (rules.wantsLargest(state, use, cell)) {
-    const mostMb = Math.max(...candidates.map((each) => freeableMb(state, each)));
-    // Allow a margin: GPUs of one model differ a little in the memory that the driver and a
-    // display use.
-    return candidates.filter((each) => withMarginMb(freeableMb(state, each)) >= mostMb);
-  }
   const largestMb = candidates.reduce((max, each) => Math.max(max, usableMb(each)), 0);
   // The driver never allocates the last of a GPU's free memory, so loading a notebook's variables
   // onto a GPU needs a margin. A process that already uses the GPU has shown that it fits.
   const neededMb = ({ proc, isMove }: PlacementCandidate): number =>
     rules.sizeMb(use) + (hasCudaStarted(proc) && !isMove ? 0 : UNALLOCATABLE_GPU_MB);
-  return candidates.filter((each) => usableMb(each) >= Math.min(neededMb(each), largestMb));
+  const large = candidates.filter((each) => usableMb(each) >= Math.min(neededMb(each), largestMb));
+  if (!rules.wantsLargest(state, use, cell)) return large;
+  const mostMb = Math.max(...large.map((each) => freeableMb(state, each)));
+  // Allow a margin: GPUs of one model differ a little in the memory that the driver and a
+  // display use.
+  return large.filter((each) => withMarginMb(freeableMb(state, each)) >= mostMb);
 }
 
 /** The memory that the cell gets if it starts there. */

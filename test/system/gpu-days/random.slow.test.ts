@@ -41,6 +41,7 @@ const LIBRARY_REGRESSIONS = Object.values({
   "a neighbour closes just before the host's refusal arrives": 800_102_070,
   'a repeat starts although a stuck neighbour leaves it no more room': 930_100_790,
   'a repeat is told of a stuck notebook whose cell is still running': 930_100_166,
+  'a repeat leaves a stuck neighbour for a GPU that cannot hold its variables': 898_428_440,
 });
 /** The second run of a cell gets a turn on a whole GPU. */
 const MAX_RUNS = 2;
