@@ -134,8 +134,6 @@ test('mergeNotebooks without a base keeps every source once', () => {
     ]);
 });
 
-const versionOf = ({ metadata }: ContentsCell): number => metadata['version'] as number;
-
 /**
  * Writers edit their own copies, and save or follow the file at random. Each text that a writer
  * puts into a cell is a version, which must be in the final file exactly if no writer has deleted
@@ -153,6 +151,12 @@ function playWriters(seed: number, hasIds: boolean): [number, number] {
     ...cell(id, source),
     metadata: { version: versions.push({ source, line }) - 1 },
   });
+  // A merge can join one writer's metadata with another's source, and then the source decides.
+  const versionOf = ({ metadata, source }: ContentsCell): number => {
+    const tagged = metadata['version'] as number;
+    if (versions[tagged]!.source === source) return tagged;
+    return versions.findIndex((each) => each.source === source);
+  };
   const unique = (): string => `s${versions.length}`;
   let file = form(notebook([1, 2, 3].map(() => write(randomUUID(), unique()))));
   const writers = [1, 2, 3].map(() => ({ base: file, own: file }));
@@ -201,7 +205,7 @@ function playWriters(seed: number, hasIds: boolean): [number, number] {
 
 for (const hasIds of [true, false])
   test(`three writers lose no cell and revive none, ${hasIds ? 'with' : 'without'} ids`, () => {
-    const seeds = seedsWith(seedCount(400), [1_200_005, 1_201_211]);
+    const seeds = seedsWith(seedCount(400), [1_200_005, 1_201_211, 898_430_932]);
     const counts = Array.from(seeds, (seed) => playWriters(seed, hasIds));
     const [expected, excused] = [0, 1].map((at) =>
       counts.reduce((sum, each) => sum + each[at]!, 0),
