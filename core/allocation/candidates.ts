@@ -98,8 +98,8 @@ export function reachableGpuCandidates(
   const large = candidates.filter((each) => usableMb(each) >= Math.min(neededMb(each), largestMb));
   if (!rules.wantsLargest(state, use, cell)) return large;
   const mostMb = Math.max(...large.map((each) => freeableMb(state, each)));
-  // Allow a margin: GPUs of one model differ a little in the memory that the driver and a
-  // display use.
+  // A cell that ran out of memory is repeated on a GPU where the most memory can be freed. GPUs
+  // within 5 % of the best count too, because drivers and displays take a little of some GPUs.
   return large.filter((each) => withMarginMb(freeableMb(state, each)) >= mostMb);
 }
 

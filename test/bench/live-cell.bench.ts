@@ -218,7 +218,7 @@ async function failover(system: System): Promise<BenchResult> {
   await client.run('data = bytearray(100 << 20); data[7] = 1', { limitMs: 60_000 });
   const times: number[] = [];
   for (let round = 0; round < 3; round++) {
-    // A cell this large is saved in the pause after it.
+    // The 100 MB are saved only after the cell has ended, so an earlier kill would lose them.
     const { executor, replicas } = await system.until('the state is saved', async () => {
       const known = await system.kernel(id);
       return known.stateBytes >= 100 << 20 && known.pinned.length === 0 && known;

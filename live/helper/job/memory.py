@@ -19,7 +19,8 @@ KERNEL_SCORE = 500
 SAMPLE_S = 1
 # Sampling many large processes is slow, and may take only this share of the time.
 SAMPLING_SHARE = 0.01
-# Each user with an open page has an extension server, and it is mostly idle.
+# The share for a job that runs a user's Jupyter extensions. It is smaller, because every user with
+# an open JupyterLab has such a job.
 SERVER_SAMPLING_SHARE = 0.001
 # A command that fails this many samples after an OOM kill may have lost a worker to it.
 RECENT_SAMPLES = 10

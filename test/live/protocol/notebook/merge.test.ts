@@ -151,7 +151,8 @@ function playWriters(seed: number, hasIds: boolean): [number, number] {
     ...cell(id, source),
     metadata: { version: versions.push({ source, line }) - 1 },
   });
-  // A merge can join one writer's metadata with another's source, and then the source decides.
+  // Finds a cell's entry in `versions`. The number in its metadata can be wrong after a merge has
+  // joined one writer's metadata with another's source, so the source is checked too.
   const versionOf = ({ metadata, source }: ContentsCell): number => {
     const tagged = metadata['version'] as number;
     if (versions[tagged]!.source === source) return tagged;
