@@ -24,7 +24,7 @@ const WAITS: Record<JobWaitCause, (detail: string) => string> = {
 
 export const SHELL_CLOSE_TEXTS: Record<ShellCloseReason, string> = {
   idleness: 'it was closed, because nothing ran in it and no page showed it',
-  drain: 'it was closed at its prompt, because its host is being taken out of service',
+  drain: 'it was closed while it was idle, because its host is being taken out of service',
 };
 
 export function jobWaitText({ cause, detail = '' }: JobWaitReason): string {

@@ -12,6 +12,7 @@ from typing import Any
 # A program is busy if it uses this many ticks (1/100 s) of CPU time in a second.
 BUSY_TICKS = 10
 SHARED_PORTS = 'every user of this server could connect to its TCP port, and act as you'
+REFUSED = ' (not available)'
 NOT_LAUNCHED = ('{name} was not started, because ' + SHARED_PORTS + '. Ask the operator to give '
                 'it a private socket: "unix_socket": True in its jupyter-server-proxy settings.\n')
 
@@ -58,6 +59,21 @@ class LaunchedPrograms:
                 await prepare(handler, *args, **kwargs)
 
         launching.prepare = prepare_or_refuse
+        self.mark_refused_in_launcher(sys.modules['jupyter_server_proxy.api'].ServersInfoHandler)
+
+    def mark_refused_in_launcher(self, listing: Any) -> None:
+        """Such a program keeps its entry, because the entry's page says how to repair it."""
+        initialize = listing.initialize
+
+        def initialize_marked(handler: Any, server_processes: list[Any]) -> None:
+            for program in server_processes:
+                entry = program.launcher_entry
+                entry.title = (entry.title or program.name).removesuffix(REFUSED)
+                if program.command and self.shares_ports and not program.unix_socket:
+                    entry.title += REFUSED
+            initialize(handler, server_processes)
+
+        listing.initialize = initialize_marked
 
     def refuse_shared_port(self, event: str, args: tuple[Any, ...]) -> None:
         """Stops extensions that listen inside this process, as Dask's does for a new cluster."""

@@ -42,7 +42,7 @@ export type JobEndCause = (typeof JOB_END_CAUSES)[number];
  */
 export type JobRole = 'batch' | 'shell' | 'terminal' | 'gpu-terminal' | 'tool' | 'extensions';
 
-/** Why the site closes a shell that stands at its prompt. */
+/** Why the site closes a shell that stands at its prompt, or an unused extension server. */
 export const SHELL_CLOSE_REASONS = ['idleness', 'drain'] as const;
 export type ShellCloseReason = (typeof SHELL_CLOSE_REASONS)[number];
 
@@ -56,7 +56,7 @@ export interface JobStatus {
   role: JobRole;
   /** the programs that go on after their terminal was closed, such as tmux */
   leftRunning: string[];
-  /** set if the site has closed an idle shell */
+  /** set if the site has closed an idle shell or extension server */
   closedFor: ShellCloseReason | null;
   /** the program and its arguments; for a notebook, the files to read and to write */
   command: string[];

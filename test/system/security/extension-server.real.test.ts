@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { risksOfStoppingHost } from '../../../live/protocol/api/host-stop-risks.ts';
+import type { JobStatus } from '../../../live/protocol/api/job-types.ts';
 import { testWithPart } from '../../support/skip.ts';
 import { LAUNCHED_PROGRAMS } from '../clients/extension-checks.ts';
 import { EXTENSIONS, ExtensionSite, missingExtensions } from '../clients/extension-site.ts';
@@ -103,6 +104,10 @@ paths = {row.split()[-1] for row in rows if '/nbos-65536' in row or 'server-prox
 print(sum(socket.socket(socket.AF_UNIX).connect_ex(path) == 0 for path in paths))"`;
   assert.equal([site.shell('ann', tryAll), site.shell('bob', tryAll)], ['2\n', '0\n']);
   assert.is((await asAnn('/exposed/')).status, 403);
+  const { server_processes: offered } = (await site.ask('ann', 'GET', '/server-proxy/servers-info'))
+    .body as { server_processes: { launcher_entry: { title: string } }[] };
+  const titles = offered.map(({ launcher_entry }) => launcher_entry.title);
+  assert.equal(titles.toSorted(), ['exposed (not available)', 'hello']);
 });
 
 check('its kernel has no secret, and waiting for a GPU is no timeout and no output', async () => {
@@ -120,6 +125,9 @@ check('its kernel has no secret, and waiting for a GPU is no timeout and no outp
     '# nbos: gpus=1\nimport os; print(os.environ["CUDA_VISIBLE_DEVICES"], os.getenv("HF_TOKEN"))',
   );
   await site.system.until('the grading waits', isIn('ann', 'waiting'));
+  await site.system.until("the server's name says where its kernel works", async () =>
+    /jupyter-extensions: .*a kernel in \w/.test(JSON.stringify(await site.system.status())),
+  );
   // The wait must outlast the client's timeout of 10 s.
   const since = Date.now();
   await site.system.until('it has waited long', async () => Date.now() - since > 12_000);
@@ -157,9 +165,10 @@ check('a drain ends an unused server, and names the program that holds it up', a
   });
   const { id } = (await site.system.status()).hosts[0]!;
   await site.system.json(`/nbos/hosts/${id}/drain`, { method: 'POST' });
-  await site.system.until(
-    "Bob's has ended",
-    async () => (await site.extensionServers('bob')).length === 0,
+  await site.system.until("Bob's has ended, and says why", async () =>
+    (await site.ask('bob', 'GET', '/nbos/jobs')).body.some(
+      ({ closedFor, endedAt }: JobStatus) => closedFor === 'drain' && endedAt !== null,
+    ),
   );
   await site.system.until('the program is named', async () =>
     risksOfStoppingHost(await site.system.status(), id).some(({ text }) =>

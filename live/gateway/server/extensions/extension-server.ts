@@ -159,7 +159,7 @@ export class ExtensionServer {
     const { service } = this.#parts;
     const { id, kernel, command, user } = this.job.record;
     if (this.failures === undefined || service.get(kernel, user) === undefined) return;
-    const running = [...this.usage.programs, ...(this.kernelIds.length > 0 ? ['a kernel'] : [])];
+    const running = [...this.usage.programs, ...(this.#kernels?.labels ?? [])];
     const label = running.length > 0 ? `${command[0]}: ${running.join(', ')}` : command[0]!;
     const path = jobKernelName(id, label.replaceAll(/\p{C}/gu, '').slice(0, MAX_LABEL_CHARS));
     const session = service.sessionOf(kernel);

@@ -156,7 +156,7 @@ export class ExtensionServers {
         runInBackground(log, 'an extension server was not renamed', server.updateName());
         continue;
       }
-      job.cancel();
+      job.step({ kind: 'cancelled', closedFor: job.isOnDrainingHost ? 'drain' : 'idleness' });
       server.close();
       this.#servers.delete(user);
     }

@@ -32,6 +32,7 @@ interface LinkWriter {
 
 interface LinkedKernel {
   readonly id: string;
+  readonly cwd: string;
   readonly starting: AbortController;
   client?: KernelClientHandle;
   isDelayed: boolean;
@@ -53,6 +54,12 @@ export class LinkedKernels {
 
   get ids(): string[] {
     return Array.from(this.#kernels.values(), ({ id }) => id);
+  }
+
+  /** Says what the kernels work on. nbgrader's directories end with the student and assignment. */
+  get labels(): string[] {
+    const tails = this.#kernels.values().map(({ cwd }) => cwd.split('/').slice(-2).join('/'));
+    return Array.from(new Set(tails), (tail) => `a kernel in ${tail}`);
   }
 
   /** @throws NbosError message-invalid */
@@ -83,7 +90,7 @@ export class LinkedKernels {
     if (this.#kernels.size >= MAX_KERNELS)
       throw new NbosError('quota', `extensions may run ${MAX_KERNELS} kernels at once`);
     const id = toExtensionKernelId(randomUUID());
-    const kernel: LinkedKernel = { id, starting: new AbortController(), isDelayed: false };
+    const kernel: LinkedKernel = { id, cwd, starting: new AbortController(), isDelayed: false };
     this.#kernels.set(number, kernel);
     const session = { path: '', name: '', type: '', id: '' };
     const request = {
