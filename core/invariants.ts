@@ -15,6 +15,7 @@ import {
 } from './state/resources.ts';
 import { isBeingMoved } from './state/session.ts';
 import type { SchedulerState } from './state/state.ts';
+import { fairShareUserOf } from './state/user-fair-share.ts';
 
 /** What sessions, executions and processes hold of one host, counted anew. */
 interface Sums {
@@ -284,9 +285,9 @@ function checkContenders({ contenders, shares, sessions, executions }: Scheduler
   const recounted = new ContendingUsers(shares);
   for (const execution of executions.slots) {
     const session = sessions[execution.session];
-    if (session?.active === execution.slot) recounted.add(session, execution);
+    if (session?.active !== execution.slot) continue;
+    recounted.add(session, execution);
+    assert(contenders.cellsOf(fairShareUserOf(session)).includes(execution), 'cells to rank');
   }
   assert(contenders.totalWeight() === recounted.totalWeight(), 'total weight of the active users');
-  const hasAll = [...recounted.notRunning].every((each) => contenders.notRunning.has(each));
-  assert(hasAll && contenders.notRunning.size === recounted.notRunning.size, 'cells to rank');
 }

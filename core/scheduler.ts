@@ -1,6 +1,7 @@
 import { shouldRerunOnFreeGpu } from './allocation/free-gpu-advice.ts';
 import { MEASURED_MEMORY_RULES } from './allocation/measured-memory-rules.ts';
 import { PLAIN_SHARING_MEMORY_RULES } from './allocation/plain-sharing-rules.ts';
+import { handleReviewTimer } from './allocation/review-shared-gpus.ts';
 import {
   handleGpusMeasured,
   handleGpuVacated,
@@ -43,7 +44,8 @@ import type {
   SessionOpened,
 } from './events.ts';
 import { setAwaitingInput } from './fair-share/awaiting-input.ts';
-import { armRankingTimer, handleRankingTimer, setUserShare } from './fair-share/ranks.ts';
+import { handleRankingTimer } from './fair-share/ranking-timer.ts';
+import { setUserShare } from './fair-share/ranks.ts';
 import { applyIdleGpuReport } from './gpus/process-tracking.ts';
 import { initLiveSite } from './hosts/hosts-of-a-real-site.ts';
 import {
@@ -218,7 +220,7 @@ const HANDLERS: Handlers = {
     else if (timer === 'retry') retryStart(state, key);
     else if (timer === 'turns') handleRankingTimer(state);
     else if (timer === 'resume') markHostDirty(state, key);
-    else if (timer === 'sharing') markHostDirty(state, key, 0);
+    else if (timer === 'sharing') handleReviewTimer(state, state.hosts[key]!);
     else if (timer === 'host-retry') retryWaitingWorkOnHost(state, state.hosts[key]!);
     else runPolicyTimer(state);
   },
@@ -322,7 +324,6 @@ export class SchedulerCore {
     if (more) return state.effects;
     runSchedulingPass(state);
     armPolicyTimer(state);
-    if (state.takesTurns) armRankingTimer(state);
     return state.effects;
   }
 

@@ -3,6 +3,7 @@ import { preemptCells } from './cells/preemption.ts';
 import { applyQuotas } from './cells/quota.ts';
 import { startCells } from './cells/start.ts';
 import { assert } from './errors.ts';
+import { armRankingTimer } from './fair-share/ranking-timer.ts';
 import { rankCells } from './fair-share/ranks.ts';
 import { fillPools } from './hosts/prewarm-pool.ts';
 import { scaleCluster } from './kernels/cluster-scaling.ts';
@@ -19,6 +20,7 @@ const MAX_ROUNDS = 1_000_000;
  */
 export function runSchedulingPass(state: SchedulerState): void {
   const { marks } = state;
+  let actedAt = -Infinity;
   for (let round = 0; round === 0 || marks.any; round++) {
     assert(round < MAX_ROUNDS, 'decisions follow from decisions without an end');
     marks.any = false;
@@ -27,11 +29,12 @@ export function runSchedulingPass(state: SchedulerState): void {
     // Hold back the cells that would exceed their user's limit on GPUs, and release the others.
     if (state.hasQuotas) applyQuotas(state);
     // With fair sharing, order the waiting cells by their users' recent GPU usage.
-    if (state.takesTurns) rankCells(state);
+    const isContested = state.takesTurns && mayTurnsChange(state);
+    if (isContested) actedAt = Math.max(actedAt, rankCells(state));
     // Cells get GPUs: on a replica's host, by moving a replica, or they wait in the queue.
     startCells(state);
     // Suspend running cells for waiting cells that outrank them.
-    if (state.takesTurns) preemptCells(state);
+    if (isContested) preemptCells(state);
     // Charge the users of shared GPUs, and move idle notebooks away from long cells.
     if (state.sharesGpus) reviewSharedGpus(state);
     // Prewarmed containers that were taken are replaced.
@@ -41,4 +44,11 @@ export function runSchedulingPass(state: SchedulerState): void {
     // Scale the cluster out or in to match the load.
     scaleCluster(state);
   }
+  if (state.takesTurns) armRankingTimer(state, actedAt);
+}
+
+/** Whether anything has happened that could give a waiting cell its turn. */
+function mayTurnsChange({ marks, rankingAt }: SchedulerState): boolean {
+  const { users, cells, hosts, moves } = marks;
+  return rankingAt === -1 || moves || users.length + cells.length + hosts.length > 0;
 }

@@ -138,10 +138,12 @@ export function isGpuOpenToCell(
 
 /** The cells that run on the GPU, or are suspended and will return to it. */
 export function cellsOnGpu(state: SchedulerState, host: Host, gpu: number): Execution[] {
-  return state.runs!.on(host.id).filter((each) => {
-    const devices = each.state === 'suspended' ? each.turn!.pause!.devices : leasedDeviceBits(each);
-    return (devices & (1 << gpu)) !== 0;
-  });
+  return state.runs!.on(host.id).filter((each) => isCellOnGpu(each, gpu));
+}
+
+function isCellOnGpu(cell: Execution, gpu: number): boolean {
+  const devices = cell.state === 'suspended' ? cell.turn!.pause!.devices : leasedDeviceBits(cell);
+  return (devices & (1 << gpu)) !== 0;
 }
 
 /** A cell's expected remaining time: its time so far, or its notebook's usual time if longer. */
@@ -157,7 +159,10 @@ export function countLongCellsOnGpu(state: SchedulerState, host: Host, gpu: numb
 
 /** The number of suspended cells that can only resume on this GPU. */
 export function countSuspendedOnGpu(state: SchedulerState, host: Host, gpu: number): number {
-  return cellsOnGpu(state, host, gpu).filter((each) => each.state === 'suspended').length;
+  let count = 0;
+  for (const each of state.runs!.on(host.id))
+    if (each.state === 'suspended' && isCellOnGpu(each, gpu)) count++;
+  return count;
 }
 
 export function candidateMatchesPlan(

@@ -21,7 +21,6 @@ import {
   type GpuStartOffer,
   gpuBusyForMs,
   gpuMoveCostMs,
-  isAdmittedToGpu,
   isBusierThanCurrentGpu,
   memoryShortageAt,
   offerForCandidate,
@@ -59,14 +58,14 @@ function waitAmong(
   const first = minBy(offers, ({ readyAt }) => [readyAt])!;
   const timer =
     first.readyAt === Infinity ? undefined : { host: first.candidate.host.id, at: first.readyAt };
-  let gpus = 0;
+  const gpus = state.sessions[cell.session]!.replicas.map(() => 0);
   for (const { candidate, cause } of offers)
-    if (cause !== 'before-move' && isAdmittedToGpu(state, cell, candidate))
-      gpus |= 1 << candidate.gpu;
+    if (cause !== 'before-move' && cause !== 'crowded')
+      gpus[candidate.replica]! |= 1 << candidate.gpu;
   // A GPU that was left out for its suspended cells becomes a choice once they have resumed.
   if (state.config.gpuSharing === 'managed')
-    for (const { host, gpu, isMove } of candidates)
-      if (isMove && countSuspendedOnGpu(state, host, gpu) > 0) gpus |= 1 << gpu;
+    for (const { replica, host, gpu, isMove } of candidates)
+      if (isMove && countSuspendedOnGpu(state, host, gpu) > 0) gpus[replica]! |= 1 << gpu;
   const { cause, candidate } = minBy(
     offers,
     ({ candidate: { isMove, host, gpu, proc }, readyAt, cause }) => [

@@ -1,7 +1,7 @@
 import { isSmallGpu } from '../gpus/gpu-choice.ts';
 import { withMarginMb } from '../gpus/memory-booking.ts';
 import { LONG_CELL_MS } from '../policies/shared.ts';
-import { takeDirtyMarks } from '../state/dirty-marks.ts';
+import { markHostDirty, takeDirtyMarks } from '../state/dirty-marks.ts';
 import { hasCudaStarted, processInContainer, type TrackedProcess } from '../state/gpu.ts';
 import type { Host } from '../state/host.ts';
 import { gpuUseOf } from '../state/session.ts';
@@ -21,8 +21,12 @@ export function reviewSharedGpus(state: SchedulerState): void {
     if (state.takesTurns) chargeSharedGpuUsers(state, host);
     if (state.config.gpuSharing !== 'managed' || host.state !== 'up') continue;
     refreshMemoryBookings(state, host);
+    const hasLongCell: boolean[] = [];
     for (const proc of host.processes) {
-      if (!shouldLeave(state, host, proc)) continue;
+      if (!mayLeave(state, proc)) continue;
+      const gpu = proc.cards[0]!;
+      hasLongCell[gpu] ??= checkLongCellOrScheduleReview(state, host, gpu);
+      if (!hasLongCell[gpu] || !hasCalmerGpu(state, host, proc)) continue;
       proc.askedToLeaveAt = state.now;
       proc.savingAt = Math.min(proc.savingAt ?? -1, state.now);
       state.effects.push({
@@ -48,21 +52,29 @@ export function refreshMemoryBookings(state: SchedulerState, host: Host): void {
   if (firstAt !== Infinity) reviewBy(state, host, firstAt);
 }
 
-function shouldLeave(state: SchedulerState, host: Host, proc: TrackedProcess): boolean {
+function mayLeave(state: SchedulerState, proc: TrackedProcess): boolean {
   if (!hasCudaStarted(proc) || !proc.canRestart || proc.cards.length !== 1) return false;
   const session = state.sessions[proc.session]!;
   if (session.active !== -1 || session.pinned || session.stays !== undefined) return false;
   // Ask a process to leave at most once in each idle period.
-  if (proc.isWorking || (proc.askedToLeaveAt ?? -1) >= session.lastActiveAt) return false;
-  const gpu = proc.cards[0]!;
+  return !proc.isWorking && (proc.askedToLeaveAt ?? -1) < session.lastActiveAt;
+}
+
+/** Whether a cell has used the GPU for long. If one will have, the host is looked at then. */
+function checkLongCellOrScheduleReview(state: SchedulerState, host: Host, gpu: number): boolean {
   const cells = cellsOnGpu(state, host, gpu).filter((each) =>
     hasCudaStarted(processInContainer(host, each.container)),
   );
   if (cells.length === 0) return false;
   const since = Math.min(...cells.map(({ executedAt }) => executedAt));
-  if (!checkDueOrScheduleReview(state, host, since + LONG_CELL_MS)) return false;
+  return checkDueOrScheduleReview(state, host, since + LONG_CELL_MS);
+}
+
+/** Whether the idle notebook fits on a GPU with fewer long cells, without ending a process there. */
+function hasCalmerGpu(state: SchedulerState, host: Host, proc: TrackedProcess): boolean {
+  const session = state.sessions[proc.session]!;
   const claim = { needMb: withMarginMb(state.memory.sizeMb(gpuUseOf(session))), spareMb: 0 };
-  const longCells = countLongCellsOnGpu(state, host, gpu);
+  const longCells = countLongCellsOnGpu(state, host, proc.cards[0]!);
   return reachableGpuCandidates(state, session).some((candidate) => {
     if (!candidate.isMove || countLongCellsOnGpu(state, candidate.host, candidate.gpu) >= longCells)
       return false;
@@ -81,6 +93,11 @@ function shouldLeave(state: SchedulerState, host: Host, proc: TrackedProcess): b
 export function checkDueOrScheduleReview(state: SchedulerState, host: Host, at: number): boolean {
   reviewBy(state, host, at);
   return at <= state.now;
+}
+
+/** Each review sets the next timer, so one that an earlier timer has replaced is ignored. */
+export function handleReviewTimer(state: SchedulerState, host: Host): void {
+  if (host.reviewAt <= state.now) markHostDirty(state, host.id, 0);
 }
 
 function reviewBy({ now, effects }: SchedulerState, host: Host, at: number): void {

@@ -17,10 +17,10 @@ export function sharedGpuChargeMillis(
   if (!isAtWork(state, proc)) return 0;
   let gpuMillis = 0;
   for (const gpu of proc.cards) {
-    const users = host.processes.filter(
-      (each) => isAtWork(state, each) && each.cards.includes(gpu),
-    );
-    gpuMillis += Math.floor(1000 / users.length);
+    let users = 0;
+    for (const each of host.processes)
+      if ((each.devices & (1 << gpu)) !== 0 && isAtWork(state, each)) users++;
+    gpuMillis += Math.floor(1000 / users);
   }
   return gpuMillis;
 }

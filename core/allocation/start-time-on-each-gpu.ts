@@ -266,7 +266,7 @@ export function eligibleCandidates(
   );
 }
 
-export function isAdmittedToGpu(
+function isAdmittedToGpu(
   state: SchedulerState,
   cell: Execution,
   candidate: PlacementCandidate,
@@ -275,7 +275,11 @@ export function isAdmittedToGpu(
 }
 
 /** Whether running cells alone leave too little, so that planning a handover would be wasted. */
-function isFullOfCells({ gpus, processes }: Host, gpu: number, { needMb }: MemoryClaim): boolean {
+export function isFullOfCells(
+  { gpus, processes }: Host,
+  gpu: number,
+  { needMb }: MemoryClaim,
+): boolean {
   let bookedMb = 0;
   for (const each of processes)
     if (each.claim !== undefined && occupiesGpu(each, gpu)) bookedMb += occupiedMb(each);

@@ -26,7 +26,7 @@ export function isWaitClassBlocked(
     return !(accept(only) && isOfGpuType(state, only, group));
   // These cells need no idle GPU on a host that is up: they share a GPU, run on a draining host,
   // or first move their live kernel to a host of another type.
-  if (state.sharesGpus && need.gpuMillis <= 1000) return false;
+  if (group.mayShare) return false;
   if (state.draining.length > 0 || (state.site !== undefined && gpuType !== '')) return false;
   const query = { need, accept, claim: 0, maxClaimed: Number.POSITIVE_INFINITY };
   if (state.index.bestFit(query, false) !== undefined) return false;

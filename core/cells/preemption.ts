@@ -3,11 +3,12 @@ import { placementCandidates, planStillFits } from '../allocation/plan.ts';
 import { findPreemption, type Preemption } from '../allocation/preempt.ts';
 import { PreemptionHostFilter } from '../allocation/preemption-host-filter.ts';
 import { haveSameUser, mustJobWaitBehindUser } from '../fair-share/job-order.ts';
+import { hasUserActed } from '../fair-share/ranking-timer.ts';
 import { maxSuspendableMb } from '../fair-share/time-slices.ts';
 import { sharesGpu } from '../gpus/gpu-choice.ts';
 import { NEIGHBOUR_CELL_WAIT_MS } from '../gpus/memory-booking.ts';
 import type { Nomination } from '../state/cell-plan-types.ts';
-import { type Execution, isDeferredByPolicy } from '../state/execution.ts';
+import { type Execution, isDeferredByPolicy, mayShareGpu } from '../state/execution.ts';
 import { processInContainer } from '../state/gpu.ts';
 import { remainingVictims, setNomination } from '../state/preemption-nominations.ts';
 import { emitFact, mayPreempt, type SchedulerState } from '../state/state.ts';
@@ -33,15 +34,17 @@ export function preemptCells(state: SchedulerState): void {
   let mayAwait = true;
   for (const cell of claimants) {
     if (cell.nomination?.isDue) continue;
-    const shares = sharesGpu(state, cell);
-    if (cell.isOverQuota || isDeferredByPolicy(cell) || !(shares || filter.mayPreempt(cell))) {
+    const isHeld = cell.isOverQuota || isDeferredByPolicy(cell);
+    if (!isHeld && mayShareGpu(cell) && canAwaitTimer(state, cell)) continue;
+    const isOverdue = hasWaitedTooLong(state, cell);
+    const ifWhole = mayAwait && isOverdue ? 'later' : 'now';
+    if (isHeld || !(sharesGpu(state, cell) || filter.mayPreempt(cell, ifWhole))) {
       setNomination(state, cell, undefined);
       continue;
     }
-    if (shares && canAwaitTimer(state, cell)) continue;
     const places = placementCandidates(state, cell);
     const isWhole = places[0]?.gpu === -1;
-    const consent = (mayAwait || !isWhole) && hasWaitedTooLong(state, cell) ? 'later' : 'now';
+    const consent = !isWhole && isOverdue ? 'later' : ifWhole;
     const found = findPreemption(state, cell, places, consent);
     if (found === undefined || (!found.isDue && wouldOvertake(state, cell, claimants))) {
       setNomination(state, cell, undefined);
@@ -109,12 +112,9 @@ function awaitsShortCell(
  * Whether the search for the cell's victims can wait for the `turns` timer, which fires every few
  * seconds. Time slices end without an event anyway, and a long queue then costs little per event.
  */
-function canAwaitTimer(
-  { turnTimerArmed, now, queue }: SchedulerState,
-  { turn, waitingSince }: Execution,
-): boolean {
-  const hasUserActed = turn!.interrupt !== 'none' || turn!.prompt !== undefined;
-  return turnTimerArmed && queue.size > SHORT_QUEUE && waitingSince !== now && !hasUserActed;
+function canAwaitTimer({ rankingAt, now, queue }: SchedulerState, cell: Execution): boolean {
+  const isNew = cell.waitingSince === now || hasUserActed(cell);
+  return rankingAt !== -1 && queue.size > SHORT_QUEUE && !isNew;
 }
 
 function hasWaitedTooLong(

@@ -1,10 +1,11 @@
 import type { DelayReason } from '../delay-reasons.ts';
 import { armIdleTimeout } from '../kernels/idle-timeout.ts';
 import { closeSession } from '../kernels/kernel-and-replica-updates.ts';
-import { markCellDirty, markSharedGpusDirty } from '../state/dirty-marks.ts';
+import { markCellDirty, markSharedGpusDirty, markUserDirty } from '../state/dirty-marks.ts';
 import { CELL_STEP_INDEX, type Execution, enterStep, freeExecution } from '../state/execution.ts';
 import type { Session } from '../state/session.ts';
 import { emitFact, type SchedulerState } from '../state/state.ts';
+import { fairShareUserOf } from '../state/user-fair-share.ts';
 
 /**
  * Reasons for a cell's delay, least significant first. If several apply to a cell, it reports the
@@ -58,6 +59,7 @@ export function answerExecution(
 function activateNext(state: SchedulerState, session: Session): void {
   session.lastActiveAt = state.now;
   state.contenders?.remove(session, state.executions.slots[session.active]!);
+  if (state.takesTurns) markUserDirty(state, fairShareUserOf(session));
   session.active = session.queue.shift() ?? -1;
   state.changedSessions?.add(session);
   if (session.active !== -1) {

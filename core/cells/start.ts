@@ -1,4 +1,3 @@
-import { gpuCandidatesForCell } from '../allocation/candidates.ts';
 import { commitPlan } from '../allocation/commit-plan.ts';
 import { replanGpusAfterMigration } from '../allocation/plan-whole-gpus.ts';
 import { refreshMemoryBookings } from '../allocation/review-shared-gpus.ts';
@@ -18,7 +17,7 @@ import {
   markSharedGpusDirty,
   takeDirtyMarks,
 } from '../state/dirty-marks.ts';
-import { type Execution, enterStep, isDeferredByPolicy } from '../state/execution.ts';
+import { type Execution, enterStep } from '../state/execution.ts';
 import type { Host } from '../state/host.ts';
 import { mustStayOnReplica } from '../state/replica-pinning.ts';
 import { releaseExecution } from '../state/resource-ledger.ts';
@@ -41,7 +40,7 @@ import {
 } from './queue-for-gpus.ts';
 import { holdCellForQuota } from './quota.ts';
 import { recordHostRefusals } from './record-explanation-facts.ts';
-import { stillWaitsForMemory } from './replanning.ts';
+import { type HostChange, mayHelp } from './replanning.ts';
 import { recordDelayReason, rejectExecution, retryExecution } from './reply-or-retry.ts';
 import { tryStartExecution } from './try-start.ts';
 
@@ -66,22 +65,24 @@ export function startCells(state: SchedulerState): void {
   // Update reservations first, because a reservation that ends frees its host for the queue.
   if (hasRoom && !state.takesTurns) reserveHostsForOldestCell(state, hosts);
   // With backfilling, a change on one host can move the first job's start, and so open other hosts.
-  const isLocal = hosts.length === 1 && !marks.moves && state.policy.backfills !== true;
-  const only = isLocal ? state.hosts[hosts[0]!]! : null;
-  const freed = marks.freedGpus;
+  const isLocal = !marks.moves && state.policy.backfills !== true;
+  const change =
+    hasRoom && isLocal
+      ? { hosts: hosts.map((id) => state.hosts[id]!), gpus: marks.freedGpus }
+      : null;
   while (hosts.length > 0) hosts.pop();
   marks.freedGpus = 0;
   marks.moves = false;
   if (hasRoom && state.reservations > 0) serveOutOfTurn(state, executionsWithReservations(state));
   if (cells.length === 1) {
     // The usual case: a single cell needs no list or sorting.
-    startNext(state, state.executions.slots[cells.pop()!]!, hasRoom, only, freed);
+    startNext(state, state.executions.slots[cells.pop()!]!, hasRoom, change);
   } else if (cells.length > 1) {
     const executions = takeDirtyMarks(cells).map((slot) => state.executions.slots[slot]!);
     const pending = executions.filter((each) => each.state !== 'done').sort(state.queue.compare);
-    for (const execution of pending) startNext(state, execution, hasRoom, only, freed);
+    for (const execution of pending) startNext(state, execution, hasRoom, change);
   }
-  if (hasRoom) serveQueue(state, only, freed, null);
+  if (hasRoom) serveQueue(state, change, null);
   if (state.draining.length > 0 && state.queue.size > 0)
     serveOutOfTurn(
       state,
@@ -115,10 +116,9 @@ function startNext(
   state: SchedulerState,
   execution: Execution,
   hasRoom: boolean,
-  only: Host | null,
-  freed: number,
+  change: HostChange | null,
 ): void {
-  if (hasRoom) serveQueue(state, only, freed, execution);
+  if (hasRoom) serveQueue(state, change, execution);
   examine(state, execution);
 }
 
@@ -228,24 +228,20 @@ function startOrWait(state: SchedulerState, execution: Execution): void {
 }
 
 /**
- * Serves the waiting cells that now fit on `host`, or on any host if it is null. With `before`,
+ * Serves the waiting cells that `change` can help, or tries all if it is null. With `before`,
  * only cells ahead of that execution are tried.
  */
 function serveQueue(
   state: SchedulerState,
-  host: Host | null,
-  freed: number,
+  change: HostChange | null,
   before: Execution | null,
 ): void {
   if (state.queue.size === 0) return;
+  const host = change?.hosts.length === 1 ? change.hosts[0]! : null;
   state.queue.pass(
     (group) => mayServe(state, group, host),
     (execution, group) => {
-      if (
-        !state.config.strictOrder &&
-        host !== null &&
-        (isOutOfReach(state, execution, host) || stillWaitsForMemory(state, execution, host, freed))
-      )
+      if (!state.config.strictOrder && change !== null && !mayHelp(state, change, execution))
         return 'blocked-self';
       const outcome = tryStartExecution(
         state,
@@ -262,24 +258,10 @@ function serveQueue(
   );
 }
 
-/**
- * Whether a change on `host` cannot help the waiting cell, because its kernel has no replica there
- * and cannot migrate there.
- */
-function isOutOfReach(state: SchedulerState, execution: Execution, host: Host): boolean {
-  if (!state.sharesGpus) return false;
-  if (state.sessions[execution.session]!.replicas.some((each) => each.host === host.id))
-    return false;
-  if (isDeferredByPolicy(execution)) return true;
-  if (!state.policy.migrates || execution.need.gpuMillis > host.idle.gpuMillis) return true;
-  // A cell migrates at most once, as long as its kernel has a GPU to share.
-  if (execution.migrations === 0 || !sharesGpu(state, execution)) return false;
-  return gpuCandidatesForCell(state, execution).length > 0;
-}
-
-function mayServe(state: SchedulerState, { need, isGang }: WaitClass, host: Host | null): boolean {
+function mayServe(state: SchedulerState, group: WaitClass, host: Host | null): boolean {
+  const { need, isGang, mayShare } = group;
   const { provisionedGpuMillis, allocatedGpuMillis } = state.totals;
   if (isGang) return need.gpuMillis <= provisionedGpuMillis - allocatedGpuMillis;
-  if (state.sharesGpus && need.gpuMillis <= 1000) return true;
+  if (mayShare) return true;
   return host === null ? state.index.mayFit(need) : fitsIn(need, host.idle);
 }

@@ -8,7 +8,7 @@ import type {
   SuspensionRefused,
 } from '../events.ts';
 import { applyIdleGpuReport } from '../gpus/process-tracking.ts';
-import { markHostDirty } from '../state/dirty-marks.ts';
+import { markHostDirty, markUserDirty } from '../state/dirty-marks.ts';
 import { type Execution, gotGpusMidRun } from '../state/execution.ts';
 import { hasCudaStarted, processInContainer } from '../state/gpu.ts';
 import { type Host, leasedDeviceBits } from '../state/host.ts';
@@ -57,7 +57,6 @@ export function beginTimeSlice(state: SchedulerState, execution: Execution): voi
   const slice = { since: now, charged, earlyUntil: -1, protectedUntil: 0 };
   turn.slice = slice;
   share.charged += charged;
-  state.contenders?.notRunning.delete(execution);
   const isRescued = turn.urgency <= URGENCY.starved;
   const minMs = turn.urgency === URGENCY.interrupted ? TO_STOP_MS : ASK_AGAIN_MS;
   if (isRescued) slice.protectedUntil = now + Math.max(config.timeSliceMs, minMs);
@@ -77,7 +76,6 @@ export function beginTimeSlice(state: SchedulerState, execution: Execution): voi
 export function endTimeSlice(state: SchedulerState, execution: Execution): void {
   const { turn, need, session } = execution;
   if (turn === undefined) return;
-  state.contenders?.notRunning.add(execution);
   const { charged = 0, earlyUntil = -1 } = turn.slice ?? {};
   const share = refreshUserShare(state, fairShareUserOf(state.sessions[session]!));
   share.charged = Math.max(0, share.charged - charged);
@@ -199,6 +197,7 @@ export function queueCellForMemory(state: SchedulerState, event: GpuMemoryAwaite
   if (execution.state !== 'suspended') return;
   turn.awaitedMb = event.neededMb;
   turn.isLoading = event.isLoading;
+  markUserDirty(state, fairShareUserOf(state.sessions[session]!));
   markHostDirty(state, ranOn);
 }
 
@@ -288,6 +287,7 @@ export function prioritizeInterruptedCell(state: SchedulerState, session: number
   const execution = state.executions.slots[state.sessions[session]?.active ?? -1];
   const turn = execution?.turn;
   if (turn?.pause === undefined) return;
+  markUserDirty(state, fairShareUserOf(state.sessions[session]!));
   if (turn.awaitedMb) markHostDirty(state, execution!.ranOn);
   if (turn.interrupt === 'none') turn.interrupt = 'waits';
   else if (turn.interrupt === 'served') turn.interrupt = 'waits-again';

@@ -21,7 +21,7 @@ import {
 } from '../kernels/migrations.ts';
 import { askPolicyForPlace, askPolicyForReplicaHost } from '../policy-calls/policy-hooks.ts';
 import type { CellPlan } from '../state/cell-plan-types.ts';
-import { CELL_STEP_INDEX, type Execution, enterStep } from '../state/execution.ts';
+import { CELL_STEP_INDEX, type Execution, enterStep, mayShareGpu } from '../state/execution.ts';
 import { allowedGpuBits } from '../state/gpu-type-matching.ts';
 import type { Host } from '../state/host.ts';
 import { allocate, countCellGpusAsBound } from '../state/resource-ledger.ts';
@@ -62,8 +62,7 @@ export function tryStartExecution(
     return 'blocked-self';
   const served = serveOnKernel(state, session, execution, only, group);
   // A cell of the same size may still fit on a shared GPU.
-  const mayOthersFit = state.sharesGpus && execution.need.gpuMillis <= 1000;
-  return served === 'blocked-class' && mayOthersFit ? 'blocked-self' : served;
+  return served === 'blocked-class' && mayShareGpu(execution) ? 'blocked-self' : served;
 }
 
 /**
@@ -93,10 +92,10 @@ function serveOnKernel(
   group: WaitClass | null,
 ): StartAttemptResult {
   const plan = planFor(state, cell);
-  recordWait(state, cell, plan.kind === 'wait' ? plan : undefined);
+  const at = state.sharesGpus ? migrationDueAt(state, cell, plan) : Infinity;
+  recordWait(state, cell, plan.kind === 'wait' ? plan : undefined, at);
   if (plan.kind === 'wait' && plan.reason === 'no-gpus')
     return mayMigrate(state, session) ? migrate(state, session, cell, only, group) : 'blocked-self';
-  const at = state.sharesGpus ? migrationDueAt(state, cell, plan) : Infinity;
   if (
     at !== Infinity &&
     checkDueOrScheduleReplan(state, session, at) &&

@@ -1,5 +1,7 @@
 import type { CellAwaitingInput } from '../events.ts';
+import { markUserDirty } from '../state/dirty-marks.ts';
 import type { SchedulerState } from '../state/state.ts';
+import { fairShareUserOf } from '../state/user-fair-share.ts';
 
 /**
  * Records that a cell begins or ceases to wait for input from its user. While it waits, the cell
@@ -9,6 +11,7 @@ export function setAwaitingInput(state: SchedulerState, { session, on }: CellAwa
   const execution = state.executions.slots[state.sessions[session]?.active ?? -1];
   const turn = execution?.turn;
   if (execution === undefined || turn === undefined || on === (turn.prompt === 'open')) return;
+  markUserDirty(state, fairShareUserOf(state.sessions[session]!));
   if (on) turn.prompt = 'open';
   else if (execution.state === 'running') delete turn.prompt;
   else turn.prompt = 'answered';

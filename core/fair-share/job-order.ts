@@ -21,19 +21,17 @@ export function mustJobWaitBehindUser({ turn }: Execution): boolean {
  * Lowers each waiting job's urgency, so that the job cannot overtake its user's waiting notebook
  * cells and earlier jobs.
  */
-export function rankJobsBehindOwnWork(state: SchedulerState, active: readonly Execution[]): void {
-  const waiting = active
+export function rankJobsBehindOwnWork(cellsOfUser: readonly Execution[]): void {
+  const waiting = cellsOfUser
     .filter(({ host, state: at, need }) => host === -1 && at !== 'replying' && need.gpuMillis > 0)
     .filter(({ turn }) => turn!.urgency !== URGENCY.background)
     .sort(
       (a, b) =>
         Number(mustJobWaitBehindUser(a)) - Number(mustJobWaitBehindUser(b)) || bySubmission(a, b),
     );
-  const weakestByUser = new Map<number, number>();
+  let weakest = 0;
   for (const execution of waiting) {
-    const user = fairShareUserOf(state.sessions[execution.session]!);
-    const weakest = Math.max(weakestByUser.get(user) ?? 0, execution.turn!.urgency);
-    weakestByUser.set(user, weakest);
+    weakest = Math.max(weakest, execution.turn!.urgency);
     if (mustJobWaitBehindUser(execution)) execution.turn!.urgency = weakest;
   }
 }

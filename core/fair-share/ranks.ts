@@ -1,6 +1,6 @@
 import { NbosError } from '../errors.ts';
 import type { UserShareChanged } from '../events.ts';
-import { markHostDirty } from '../state/dirty-marks.ts';
+import { takeDirtyMarks } from '../state/dirty-marks.ts';
 import { activeRunMs, type Execution, gotGpusMidRun } from '../state/execution.ts';
 import type { SchedulerState } from '../state/state.ts';
 import {
@@ -9,9 +9,9 @@ import {
   fairShareUserOf,
   refreshUserShare,
   URGENCY,
-  type UserShare,
 } from '../state/user-fair-share.ts';
 import { rankJobsBehindOwnWork } from './job-order.ts';
+import { watchedSince } from './ranking-timer.ts';
 
 /** Ranks the waiting cells by their users' fair shares. */
 
@@ -30,9 +30,6 @@ const JOB_EARLY_SHARE = EARLY_SHARE / 2;
  * cells fill host memory.
  */
 const MAX_SUSPENDED = 2;
-const RANKINGS_PER_SLICE = 8;
-const MIN_PERIOD_MS = 100;
-export const MAX_RANKING_PERIOD_MS = 5_000;
 
 export function setUserShare(state: SchedulerState, event: UserShareChanged): void {
   const { user, weight, priority, latelyGpuMillis } = event;
@@ -42,13 +39,6 @@ export function setUserShare(state: SchedulerState, event: UserShareChanged): vo
   state.contenders!.changeWeight(user, weight);
   const share = Object.assign(refreshUserShare(state, user), { weight, priority });
   share.lately = latelyGpuMillis ?? share.lately;
-}
-
-export function userShareOfCell(
-  state: SchedulerState,
-  { session }: Execution,
-): Readonly<UserShare> {
-  return currentUserShare(state, fairShareUserOf(state.sessions[session]!));
 }
 
 /** The recent usage of the cell's user, divided by the user's weight. */
@@ -72,43 +62,64 @@ export function userWeightOfCell(
 }
 
 /**
- * Recomputes the fair-share sort keys of the cells that are not running, and sorts the wait queue.
+ * Ranks the cells of the users whose usage or cells have changed, and sorts the wait queue. The
+ * usage of all other users decays at one rate, so their cells are ranked only at the timer.
+ * Returns the latest `watchedSince` of the ranked cells.
  */
-export function rankCells(state: SchedulerState): void {
-  if (state.queue.size + state.marks.cells.length === 0) return;
-  const { contenders, totals } = state;
-  const active = contenders!.notRunning;
-  let hasJobs = false;
-  let suspended: Map<number, number> | undefined;
-  const weights = contenders!.totalWeight();
-  for (const execution of active) {
-    const turn = execution.turn!;
-    const share = userShareOfCell(state, execution);
-    const dueGpuMillis = (totals.provisionedGpuMillis * share.weight) / weights;
-    hasJobs ||= turn.isJob === true;
-    const pilesUp =
-      execution.state !== 'suspended' &&
-      contenders!.cellsOf(share.user) > MAX_SUSPENDED &&
-      ((suspended ??= suspendedByUser(state)).get(share.user) ?? 0) >= MAX_SUSPENDED;
-    const earlyShare = turn.isJob ? JOB_EARLY_SHARE : EARLY_SHARE;
-    const hasCredit = share.early <= earlyShare * dueGpuMillis && !pilesUp;
-    turn.urgency = urgencyOf(state, execution, hasCredit);
-    turn.priority = share.priority;
-    turn.standing = share.lately / share.weight;
-  }
-  if (hasJobs) rankJobsBehindOwnWork(state, [...active]);
-  state.queue.sortAgain();
+export function rankCells(state: SchedulerState): number {
+  const { marks, queue, sessions, executions } = state;
+  const users = new Set(takeDirtyMarks(marks.users));
+  if (queue.size + marks.cells.length === 0) return -Infinity;
+  const include = ({ session }: Execution): void => {
+    if (sessions[session] !== undefined) users.add(fairShareUserOf(sessions[session]));
+  };
+  for (const slot of marks.cells) include(executions.slots[slot]!);
+  if (state.rankingAt === -1)
+    queue.forEach((cell) => {
+      if (!isRankFinal(state, cell)) include(cell);
+    });
+  const weights = state.contenders!.totalWeight();
+  const hasNewcomer = marks.cells.some((slot) => executions.slots[slot]!.waitingSince === -1);
+  let actedAt = hasNewcomer ? state.now : -Infinity;
+  for (const user of users) actedAt = Math.max(actedAt, rankUser(state, user, weights));
+  if (actedAt !== -Infinity) queue.sortAgain();
+  return actedAt;
 }
 
-/** The number of each user's suspended cells, without jobs and background cells. */
-function suspendedByUser({ contenders, sessions }: SchedulerState): Map<number, number> {
-  const counts = new Map<number, number>();
-  for (const { state, turn, session } of contenders!.notRunning) {
-    if (state !== 'suspended' || turn!.isBackground || turn!.isJob) continue;
-    const user = fairShareUserOf(sessions[session]!);
-    counts.set(user, (counts.get(user) ?? 0) + 1);
+/** A starving cell of a user who has never had a GPU cannot rise, and only an event lowers it. */
+function isRankFinal({ shares, sessions }: SchedulerState, { turn, session }: Execution): boolean {
+  return turn!.urgency === URGENCY.starved && !shares.has(fairShareUserOf(sessions[session]!));
+}
+
+/** Sets the sort keys of the user's cells that do not run. Returns as `rankCells` does. */
+function rankUser(state: SchedulerState, user: number, weights: number): number {
+  const cells = state.contenders!.cellsOf(user);
+  const { weight, priority, lately, early } = currentUserShare(state, user);
+  const dueGpuMillis = (state.totals.provisionedGpuMillis * weight) / weights;
+  let suspended = 0;
+  for (let at = 0; at < cells.length && suspended < MAX_SUSPENDED; at++)
+    if (fillsMemory(cells[at]!)) suspended++;
+  const pilesUp = suspended === MAX_SUSPENDED;
+  let hasJobs = false;
+  let actedAt = -Infinity;
+  for (const cell of cells) {
+    if (cell.state === 'running' || cell.state === 'suspending') continue;
+    const turn = cell.turn!;
+    const earlyShare = turn.isJob ? JOB_EARLY_SHARE : EARLY_SHARE;
+    const hasCredit =
+      early <= earlyShare * dueGpuMillis && (cell.state === 'suspended' || !pilesUp);
+    turn.urgency = urgencyOf(state, cell, hasCredit);
+    turn.priority = priority;
+    turn.standing = lately / weight;
+    hasJobs ||= turn.isJob === true;
+    if (cell.waitingSince !== -1) actedAt = Math.max(actedAt, watchedSince(state, cell));
   }
-  return counts;
+  if (hasJobs) rankJobsBehindOwnWork(cells);
+  return actedAt;
+}
+
+function fillsMemory({ state, turn }: Execution): boolean {
+  return state === 'suspended' && !turn!.isBackground && !turn!.isJob;
 }
 
 /**
@@ -132,23 +143,4 @@ function urgencyOf(
       ? at === 'suspended' && turn!.prompt !== 'answered' && !gotGpusMidRun(execution)
       : activeRunMs({ now }, execution) >= config.timeSliceMs;
   return hadItsTurn || config.timeSliceMs === 0 ? URGENCY.none : URGENCY.fresh;
-}
-
-/**
- * Sets a timer to rank the queue again while cells wait for running ones, because usage averages
- * change and time slices end without any event.
- */
-export function armRankingTimer(state: SchedulerState): void {
-  if (state.turnTimerArmed || state.queue.size === 0 || state.totals.running === 0) return;
-  state.turnTimerArmed = true;
-  const wanted = Math.floor(state.config.timeSliceMs / RANKINGS_PER_SLICE) || MAX_RANKING_PERIOD_MS;
-  const at = state.now + Math.max(MIN_PERIOD_MS, Math.min(MAX_RANKING_PERIOD_MS, wanted));
-  state.effects.push({ kind: 'set-timer', timer: 'turns', key: 0, at });
-}
-
-/** A cell may now outrank one that has reserved idle GPUs, so those hosts are tried again. */
-export function handleRankingTimer(state: SchedulerState): void {
-  state.turnTimerArmed = false;
-  for (const { nomination } of state.nominees)
-    markHostDirty(state, nomination!.plan.host, nomination!.gpus);
 }

@@ -51,13 +51,25 @@ function objectionInTurn(
   if (own.refusedUntil > now + config.timeSliceMs) return 'unparkable';
   const byRank = givesWay ? undefined : objectionByRank(state, claimant, victim);
   if (byRank !== undefined) return byRank;
+  return objectionByTime(state, victim, givesWay ? URGENCY.interrupted : other.urgency);
+}
+
+/** Why it is too early to suspend the running cell for a waiting cell of this urgency. */
+export function objectionByTime(
+  state: SchedulerState,
+  victim: Execution,
+  urgency: number,
+): PreemptionObjection | undefined {
+  const { now, config } = state;
+  const own = victim.turn!;
   const { since, protectedUntil } = own.slice!;
-  if (protectedUntil > now && !isIdle) return 'time-slice';
+  if (protectedUntil > now && !(own.prompt === 'open' && config.timeSliceMs > 0))
+    return 'time-slice';
   if (own.pause !== undefined || own.refusedUntil > now) return 'under-way';
-  if (givesWay || other.urgency === URGENCY.interrupted) return undefined;
+  if (urgency === URGENCY.interrupted) return undefined;
   // A new or starving cell may preempt a cell that has run one time slice in total. Other waiting
   // cells must let it run a whole slice since it last resumed.
-  const ranMs = other.urgency > URGENCY.fresh ? now - since : activeRunMs(state, victim);
+  const ranMs = urgency > URGENCY.fresh ? now - since : activeRunMs(state, victim);
   if (ranMs < config.timeSliceMs) return 'time-slice';
   return own.usedMb <= worthMb(state, victim) ? undefined : 'slow-to-park';
 }
@@ -125,13 +137,17 @@ function worthMb(state: SchedulerState, victim: Execution): number {
  */
 function roomMb(state: SchedulerState, victim: Execution, claimant: Execution): number {
   const host = state.hosts[victim.host]!;
-  const contextsMb = wholeGpuCount(victim.need.gpuMillis) * state.config.gpuContextMb;
+  const contextsMb = contextsMbOf(state, victim);
   // Return at least 1 MB, so that a cell of unknown size is still offered for suspension: only its
   // host knows whether the cell uses any GPU memory.
   return Math.max(
     1,
     Math.floor(hostMbForSuspension(state, host) + mbFreedOnResume(host, claimant) - contextsMb),
   );
+}
+
+export function contextsMbOf({ config }: SchedulerState, { need }: Execution): number {
+  return wholeGpuCount(need.gpuMillis) * config.gpuContextMb;
 }
 
 /**

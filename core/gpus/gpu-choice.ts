@@ -1,4 +1,4 @@
-import type { Execution } from '../state/execution.ts';
+import { type Execution, mayShareGpu } from '../state/execution.ts';
 import {
   deviceBitsOf,
   hasCudaStarted,
@@ -11,9 +11,9 @@ import type { SchedulerState } from '../state/state.ts';
 /** Decides whether a cell shares a GPU, and which GPUs of a host it gets if it does not. */
 
 /** Whether the cell is to share a GPU. A process that is bound to several never does. */
-export function sharesGpu(state: SchedulerState, { sharing, need, session }: Execution): boolean {
-  if (sharing === undefined || need.gpuMillis === 0 || need.gpuMillis > 1000) return false;
-  return state.sessions[session]!.replicas.every(({ host, container }) => {
+export function sharesGpu(state: SchedulerState, cell: Execution): boolean {
+  if (!mayShareGpu(cell)) return false;
+  return state.sessions[cell.session]!.replicas.every(({ host, container }) => {
     const proc = host === -1 ? undefined : processInContainer(state.hosts[host]!, container);
     return !hasCudaStarted(proc) || proc!.cards.length === 1;
   });

@@ -144,7 +144,10 @@ export function scaleCluster(state: SchedulerState): void {
 function wantsRound(state: SchedulerState): boolean {
   const isPredictive = state.config.scaling === 'predictive';
   const hasLimit = state.keepsKernels && !state.reserves;
-  if (state.totals.sessionsOpen > 0 && (isPredictive || hasLimit)) return true;
+  // Without samples to take, a round only looks after waiting work.
+  const hasWork =
+    state.config.subscriptionSamples > 0 || state.queue.size + state.placementQueue.size > 0;
+  if (state.totals.sessionsOpen > 0 && (isPredictive || (hasLimit && hasWork))) return true;
   if (state.now < state.scaling.backOffUntil || active(state) < target(state)) return true;
   return isPredictive && state.up.length > upperLimit(state);
 }

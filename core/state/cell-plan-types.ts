@@ -110,8 +110,10 @@ export type CellWait = { readonly kind: 'wait'; readonly cause: PlannerWaitCause
       readonly reason: 'memory';
       readonly shortage: GpuMemoryShortage;
       readonly plannedAt: number;
-      /** bit set of the GPUs on which freed memory would help */
-      readonly gpus: number;
+      /** for each replica of the kernel, the bit set of the GPUs on which freed memory would help */
+      readonly gpus: readonly number[];
+      /** from when the cell would migrate to an idle GPU of another host; absent for never */
+      readonly migratesAt?: number;
       /** when, and on which host, the wait ends by itself */
       readonly timer: { readonly host: number; readonly at: number } | undefined;
     }

@@ -3,14 +3,12 @@ import type { Session } from './session.ts';
 import { fairShareUserOf, type UserShare } from './user-fair-share.ts';
 
 /**
- * Tracks which users have a cell in progress and which of those cells are not running, so that
- * fair-share ranking need not visit running cells. The data is rebuilt when a snapshot is restored,
- * so no result may depend on the order of insertion.
+ * Tracks each user's cells in progress, so that a change in one user's usage ranks only that user's
+ * cells again. The data is rebuilt when a snapshot is restored, so no result may depend on the
+ * order of insertion.
  */
 export class ContendingUsers {
-  /** each kernel's current cell, unless that cell is in the state `running` or `suspending` */
-  readonly notRunning = new Set<Execution>();
-  private readonly cellsByUser = new Map<number, number>();
+  private readonly cellsByUser = new Map<number, Execution[]>();
   /**
    * Number of active users with each fair-share weight. A single running sum of fractional weights
    * would accumulate rounding errors.
@@ -25,15 +23,21 @@ export class ContendingUsers {
   /** Registers a cell that has become its kernel's current cell, and counts its user as active. */
   add(session: Session, execution: Execution): void {
     const user = fairShareUserOf(session);
-    if (execution.state !== 'running' && execution.state !== 'suspending')
-      this.notRunning.add(execution);
-    if (count(this.cellsByUser, user, 1) === 1) count(this.usersByWeight, this.weightOf(user), 1);
+    const cells = this.cellsByUser.get(user);
+    if (cells !== undefined) cells.push(execution);
+    else {
+      this.cellsByUser.set(user, [execution]);
+      count(this.usersByWeight, this.weightOf(user), 1);
+    }
   }
 
   remove(session: Session, execution: Execution): void {
     const user = fairShareUserOf(session);
-    this.notRunning.delete(execution);
-    if (count(this.cellsByUser, user, -1) === 0) count(this.usersByWeight, this.weightOf(user), -1);
+    const cells = this.cellsByUser.get(user)!;
+    cells.splice(cells.indexOf(execution), 1);
+    if (cells.length > 0) return;
+    this.cellsByUser.delete(user);
+    count(this.usersByWeight, this.weightOf(user), -1);
   }
 
   /**
@@ -46,9 +50,9 @@ export class ContendingUsers {
     count(this.usersByWeight, weight, 1);
   }
 
-  /** The number of the user's kernels that have a cell in progress. */
-  cellsOf(user: number): number {
-    return this.cellsByUser.get(user) ?? 0;
+  /** The current cell of each of the user's kernels that has one. */
+  cellsOf(user: number): readonly Execution[] {
+    return this.cellsByUser.get(user) ?? [];
   }
 
   /** The sum of the fair-share weights of the users who have a running or waiting cell. */
@@ -64,10 +68,9 @@ export class ContendingUsers {
   }
 }
 
-/** Adds `change` to the count for `key` and returns the new count. A count of 0 is deleted. */
-function count(counts: Map<number, number>, key: number, change: 1 | -1): number {
+/** Adds `change` to the count for `key`. A count of 0 is deleted. */
+function count(counts: Map<number, number>, key: number, change: 1 | -1): void {
   const sum = (counts.get(key) ?? 0) + change;
   if (sum === 0) counts.delete(key);
   else counts.set(key, sum);
-  return sum;
 }

@@ -11,6 +11,8 @@ export interface DirtyMarks {
   readonly kernels: number[];
   /** slots of executions that may be able to start, or whose reason for waiting has changed */
   readonly cells: number[];
+  /** the users whose waiting cells must be ranked again */
+  readonly users: number[];
   /** ids of the hosts on which GPUs may have become free */
   readonly hosts: number[];
   /** bit set of the GPUs on which memory may have become free, on any of those hosts */
@@ -49,6 +51,7 @@ export function newDirtyMarks(): DirtyMarks {
     any: false,
     kernels: [],
     cells: [],
+    users: [],
     hosts: [],
     freedGpus: 0,
     sharedGpus: [],
@@ -69,6 +72,11 @@ export function markKernelDirty({ marks }: Marked, session: number): void {
 export function markCellDirty({ marks }: Marked, execution: number): void {
   marks.any = true;
   marks.cells.push(execution);
+}
+
+/** The next round ranks the user's cells. A new rank alone does not cause such a round. */
+export function markUserDirty({ marks }: Marked, user: number): void {
+  if (!marks.users.includes(user)) marks.users.push(user);
 }
 
 /**

@@ -342,3 +342,8 @@ export function holdsGpus({ state, need }: Execution): boolean {
 export function activeRunMs({ now }: { readonly now: number }, execution: Execution): number {
   return now - execution.executedAt - totalSuspendedMs(execution, now);
 }
+
+/** Whether the cell's request lets it share a GPU. Its process may still rule that out. */
+export function mayShareGpu({ sharing, need }: Execution): boolean {
+  return sharing !== undefined && need.gpuMillis > 0 && need.gpuMillis <= 1000;
+}

@@ -46,7 +46,7 @@ export interface SchedulerSnapshot {
   /** present only on a live site */
   readonly live?: Pick<SchedulerState, 'site' | 'hostTypes' | 'bounds'>;
   /** the users' fair-share state; present only while users take turns */
-  readonly turns?: { readonly shares: readonly UserShare[]; readonly isTimerArmed: boolean };
+  readonly turns?: { readonly shares: readonly UserShare[]; readonly rankingAt?: number };
 }
 
 /** A deep copy of the state; later steps do not change it. */
@@ -78,7 +78,7 @@ export function takeSnapshot(state: SchedulerState): SchedulerSnapshot {
       live: { site: state.site, hostTypes: state.hostTypes, bounds: state.bounds },
     }),
     ...(state.takesTurns && {
-      turns: { shares: [...state.shares.values()], isTimerArmed: state.turnTimerArmed },
+      turns: { shares: [...state.shares.values()], rankingAt: state.rankingAt },
     }),
   };
   return JSON.parse(JSON.stringify(snapshot)) as SchedulerSnapshot;
@@ -139,7 +139,7 @@ export function restoreState(state: SchedulerState, source: SchedulerSnapshot): 
   Object.assign(state.policyState, copy.policyState);
   state.reservations = copy.reservations;
   for (const share of copy.turns?.shares ?? []) state.shares.set(share.user, share);
-  state.turnTimerArmed = copy.turns?.isTimerArmed ?? false;
+  state.rankingAt = copy.turns?.rankingAt ?? -1;
   state.hasQuotas = copy.sessions.some((session) => session?.quota !== undefined);
   for (const host of state.hosts) {
     if (host.state !== 'gone') state.index.expect(host);

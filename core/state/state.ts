@@ -134,7 +134,8 @@ export interface SchedulerState {
   policyTimerArmed: boolean;
   /** each user's fair-share weight and GPU usage, by user id; only while users take turns */
   readonly shares: Map<number, UserShare>;
-  turnTimerArmed: boolean;
+  /** when all waiting cells are ranked again; -1 if no timer is set, so that every pass does it */
+  rankingAt: number;
   /**
    * true once a per-user GPU limit has been set for any session; until then, limits are not checked
    */
@@ -246,7 +247,7 @@ export function newState(
     placementQueue: new PlacementQueue(),
     policyTimerArmed: false,
     shares,
-    turnTimerArmed: false,
+    rankingAt: -1,
     hasQuotas: false,
     marks: newDirtyMarks(),
     inBatch: false,

@@ -1,4 +1,5 @@
 import type { Config } from '../config/options.ts';
+import { type DirtyMarks, markUserDirty } from './dirty-marks.ts';
 import type { TrackedProcess } from './gpu.ts';
 
 /** A user's fair-share settings and recent usage. Averages are in GPU-millis. Plain data. */
@@ -59,7 +60,7 @@ export interface FairShareState {
   isJob?: true;
   /**
    * The cell's `URGENCY` level; lower is more urgent. Like `priority` and `standing` below, it is a
-   * sort key of the wait queue, updated only when the queue is sorted and not while the cell runs.
+   * sort key of the wait queue, updated when its user is ranked and not while the cell runs.
    */
   urgency: number;
   priority: number;
@@ -124,6 +125,7 @@ interface ShareContext {
   readonly config: Config;
   readonly now: number;
   readonly shares: Map<number, UserShare>;
+  readonly marks: DirtyMarks;
 }
 
 /** Time constant of the moving average `UserShare.early`, as a number of time slices. */
@@ -173,6 +175,7 @@ export function currentUsageAverage(
 export function refreshUserShare(state: ShareContext, user: number): UserShare {
   const share = currentUserShare(state, user);
   state.shares.set(user, share);
+  markUserDirty(state, user);
   return share;
 }
 

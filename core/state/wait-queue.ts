@@ -1,5 +1,5 @@
 import { assert } from '../errors.ts';
-import type { Execution } from './execution.ts';
+import { type Execution, mayShareGpu } from './execution.ts';
 import type { ResourceVector } from './resources.ts';
 import { URGENCY } from './user-fair-share.ts';
 
@@ -10,6 +10,8 @@ export interface WaitClass {
   readonly need: Readonly<ResourceVector>;
   readonly gpuType: string;
   readonly isGang: boolean;
+  /** its cells may share a GPU, and so need no idle one */
+  readonly mayShare: boolean;
   entries: Execution[];
   head: number;
   /**
@@ -61,6 +63,7 @@ export class WaitQueue {
         need,
         gpuType,
         isGang,
+        mayShare: mayShareGpu(execution),
         entries: [],
         head: 0,
         cursor: -1,
@@ -269,7 +272,7 @@ export function rejectBackfill(
 
 function classKey(execution: Execution): string {
   const { gpuMillis, cpuMillis, memoryMb, vramMb } = execution.need;
-  return `${gpuMillis},${cpuMillis},${memoryMb},${vramMb},${execution.gpuType}`;
+  return `${gpuMillis},${cpuMillis},${memoryMb},${vramMb},${mayShareGpu(execution)},${execution.gpuType}`;
 }
 
 /** Index just behind the last entry that does not come after `execution`. */
@@ -307,8 +310,11 @@ export function byExpectedTime(a: Execution, b: Execution): number {
  * higher priority first.
  */
 export function byPrecedence({ turn: left }: Execution, { turn: right }: Execution): number {
-  const groupOf = (urgency: number) => (urgency === URGENCY.fresh ? URGENCY.none : urgency);
   return groupOf(left!.urgency) - groupOf(right!.urgency) || right!.priority - left!.priority;
+}
+
+function groupOf(urgency: number): number {
+  return urgency === URGENCY.fresh ? URGENCY.none : urgency;
 }
 
 /** Fair order: by precedence, then new cells first, then by least recent usage, and jobs last. */

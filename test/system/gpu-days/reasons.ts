@@ -1,7 +1,7 @@
 import * as assert from 'uvu/assert';
 import { MAX_USER_JOBS_PER_GPU } from '../../../core/allocation/sweep-job-admission.ts';
 import { REPLAN_INTERVAL_MS, SHORT_QUEUE_LENGTH } from '../../../core/cells/replanning.ts';
-import { MAX_RANKING_PERIOD_MS } from '../../../core/fair-share/ranks.ts';
+import { MAX_RANKING_PERIOD_MS } from '../../../core/fair-share/ranking-timer.ts';
 import { withMarginMb } from '../../../core/gpus/memory-booking.ts';
 import type {
   PlannerWaitCause,

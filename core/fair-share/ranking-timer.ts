@@ -1,0 +1,61 @@
+import { markHostDirty } from '../state/dirty-marks.ts';
+import type { Execution } from '../state/execution.ts';
+import type { SchedulerState } from '../state/state.ts';
+
+/** Usage averages change and time slices end without any event, so a timer stands in for one. */
+
+const RANKINGS_PER_SLICE = 8;
+const MIN_PERIOD_MS = 100;
+/** The longest period while somebody has only just run a cell. */
+export const MAX_RANKING_PERIOD_MS = 5_000;
+/** A cell's turn may come late by this part of the cell's age, which is a minute in an hour. */
+const LATE_SHARE = 1 / 60;
+/** No turn comes later than by this many time slices, which is half of a turn. */
+const MAX_LATE_SLICES = 5;
+
+/**
+ * Sets the timer while cells wait for running ones, or brings it forward for a new cell. `actedAt`
+ * is the result of `rankCells`.
+ */
+export function armRankingTimer(state: SchedulerState, actedAt: number): void {
+  const { now, queue, config, rankingAt } = state;
+  if (queue.size === 0 || state.totals.running === 0) return;
+  const wanted = Math.floor(config.timeSliceMs / RANKINGS_PER_SLICE) || MAX_RANKING_PERIOD_MS;
+  const shortestMs = Math.max(MIN_PERIOD_MS, Math.min(MAX_RANKING_PERIOD_MS, wanted));
+  const lateMs = Math.min(LATE_SHARE * (now - actedAt), MAX_LATE_SLICES * config.timeSliceMs);
+  const periodMs = lateMs > shortestMs ? Math.min(lateMs, untilSliceEndsMs(state)) : 0;
+  const at = now + Math.max(shortestMs, Math.floor(periodMs));
+  if (rankingAt !== -1 && rankingAt <= at) return;
+  state.rankingAt = at;
+  state.effects.push({ kind: 'set-timer', timer: 'turns', key: 0, at });
+}
+
+/** A late end of a first time slice would give a starving cell several times its due. */
+function untilSliceEndsMs({ up, runs, now, config }: SchedulerState): number {
+  let ms = Infinity;
+  for (const host of up)
+    for (const { turn } of runs!.on(host)) {
+      const leftMs = (turn!.slice?.since ?? -Infinity) + config.timeSliceMs - now;
+      if (leftMs > 0) ms = Math.min(ms, leftMs);
+    }
+  return ms;
+}
+
+/** Since when the queued cell's user has been waiting for its result, or has last acted on it. */
+export function watchedSince({ now }: SchedulerState, cell: Execution): number {
+  if (cell.state !== 'suspended') return cell.waitingSince;
+  return hasUserActed(cell) ? now : cell.executedAt;
+}
+
+/** Whether the cell's user has interrupted it or answered it, and so is watching. */
+export function hasUserActed({ turn }: Execution): boolean {
+  return turn!.interrupt !== 'none' || turn!.prompt !== undefined;
+}
+
+/** A cell may now outrank one that has reserved idle GPUs, so those hosts are tried again. */
+export function handleRankingTimer(state: SchedulerState): void {
+  if (state.now < state.rankingAt) return;
+  state.rankingAt = -1;
+  for (const { nomination } of state.nominees)
+    markHostDirty(state, nomination!.plan.host, nomination!.gpus);
+}

@@ -1,0 +1,49 @@
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import type { PartialConfig } from '../../core/config/options.ts';
+import { DAY_MS, HOUR_MS, MINUTE_MS, play, traceOf } from './fair-share-kit.ts';
+
+const ONE_GPU: PartialConfig = {
+  hosts: 1,
+  replicas: 1,
+  gpusPerHost: 1,
+  loop: 'open',
+  scaling: 'none',
+  modelSizesMb: { model: 5_000 },
+};
+const training = (user: string) => ({ user, gpus: 1, cells: [[MINUTE_MS, DAY_MS]] as const });
+
+test('trainings that take turns for days are not ranked every five seconds', () => {
+  let rankings = 0;
+  const { cells } = play(traceOf([training('ann'), training('bob')]), ONE_GPU, {
+    onEvent: (event) => {
+      if (event.kind === 'timer' && event.timer === 'turns') rankings++;
+    },
+  });
+  const turns = cells[0]!.suspensions + cells[1]!.suspensions;
+  assert.ok(turns > 60, `${turns} turns`);
+  assert.ok(rankings < 15 * turns, `${rankings} rankings for ${turns} turns`);
+  assert.ok(Math.abs(cells[0]!.at - cells[1]!.at) < HOUR_MS, 'they end together');
+});
+
+test('a new cell beside such trainings waits one time slice at most', () => {
+  for (let minute = 0; minute < 30; minute++) {
+    const at = 20 * HOUR_MS + minute * MINUTE_MS + 7_000 * minute;
+    const quick = { user: 'cem', gpus: 1, cells: [[at, 1_000]] as const };
+    const trace = traceOf([training('ann'), training('bob'), quick]);
+    const { cells } = play(trace, ONE_GPU, { untilMs: at + HOUR_MS, check: false });
+    assert.ok(cells[0]!.delayMs < 1.5 * MINUTE_MS, `${cells[0]!.delayMs} ms at minute ${minute}`);
+  }
+});
+
+test('a cluster that cannot grow has no scaling rounds while nothing waits', () => {
+  let rounds = 0;
+  play(traceOf([training('ann')]), ONE_GPU, {
+    onEvent: (event) => {
+      if (event.kind === 'timer' && event.timer === 'scaling') rounds++;
+    },
+  });
+  assert.ok(rounds < 5, `${rounds} rounds`);
+});
+
+test.run();
