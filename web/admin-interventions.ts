@@ -2,7 +2,7 @@ import { useEffect, useState } from 'preact/hooks';
 import type { AdminIntervention } from '../live/protocol/api/admin-interventions.ts';
 import type { SiteChange } from '../live/protocol/api/site-changes.ts';
 import { requestGateway } from './gateway-request.ts';
-import { systemStatus } from './status-polling.ts';
+import { systemStatus } from './system-status.ts';
 
 /** What administrators have done to the work that this user may see, oldest first. */
 export function useInterventions(): readonly AdminIntervention[] {

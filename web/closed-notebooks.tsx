@@ -3,11 +3,11 @@ import type { ClosedNotebook } from '../live/protocol/api/admin-types.ts';
 import { formatUtcDay } from '../live/protocol/log/entries.ts';
 import { requestGateway } from './gateway-request.ts';
 import { NotebookLink } from './notebook-link.tsx';
-import { usePolled } from './use-polled.ts';
+import { useWatched } from './use-watched.ts';
 
 /** The user's closed notebooks whose variables take disk space. Shows nothing if there are none. */
 export function ClosedNotebooks() {
-  const [all = []] = usePolled<ClosedNotebook[]>('nbos/closed');
+  const [all = []] = useWatched<ClosedNotebook[]>('closed');
   const [trouble, setTrouble] = useState('');
   const remove = ({ id, path }: ClosedNotebook): void => {
     if (!confirm(`Delete the variables and undo history of ${path}? Its file stays.`)) return;

@@ -13,7 +13,7 @@ import { JobList } from './jobs.tsx';
 import { NotebookLink } from './notebook-link.tsx';
 import { NotebookStateBadge } from './state-badge.tsx';
 import { dateTimeText } from './time-format.ts';
-import { usePolled } from './use-polled.ts';
+import { useWatched } from './use-watched.ts';
 
 const SHOWN_MS = 7 * 86_400_000;
 const MAX_SHOWN = 5;
@@ -28,7 +28,7 @@ interface HomeProps {
 
 /** What an ordinary user sees first: their own work, and the GPUs. */
 export function HomePage({ status, hosts, usage, notebooks }: HomeProps) {
-  const [ownUsage] = usePolled<UserUsage[]>('nbos/users')[0] ?? [];
+  const [ownUsage] = useWatched<UserUsage[]>('users')[0] ?? [];
   const own = notebooks.filter(({ kernel }) => kernel !== undefined && !kernel.job);
   return (
     <main class="home">
@@ -48,7 +48,7 @@ export function HomePage({ status, hosts, usage, notebooks }: HomeProps) {
           <GpuBars hosts={hosts} usage={usage} summaryOf={freeGpusText} />
         </Card>
         <Card title="My jobs">
-          <JobList base="" user={status.user!.id} opened={opened} isShown={() => true} />
+          <JobList base="" user={status.user!.id} opened={opened} />
         </Card>
       </div>
       <div class="column">

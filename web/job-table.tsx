@@ -69,7 +69,7 @@ export function JobDetailsPanel({ job }: { job: JobStatus }) {
   const opened = useSignal(job.id);
   return (
     <DetailsPanel title={`Job ${job.id} of ${job.user}`}>
-      <JobItem job={job} base="" opened={opened} isShown={() => true} />
+      <JobItem job={job} base="" opened={opened} />
     </DetailsPanel>
   );
 }

@@ -7,10 +7,7 @@ import type { JobLogPage, JobStatus } from '../live/protocol/api/job-types.ts';
 import { requestGateway } from './gateway-request.ts';
 import { useScrollToEnd } from './scroll-to-end.ts';
 import { dateTimeText } from './time-format.ts';
-import { usePolled } from './use-polled.ts';
-
-/** How much of the end of a log is shown. */
-const LOG_BYTES = 100_000;
+import { useWatched } from './use-watched.ts';
 
 interface JobsProps {
   /** URL prefix for requests to the gateway's API */
@@ -18,7 +15,6 @@ interface JobsProps {
   user: string;
   /** id of the job whose log is shown, or '' */
   opened: Signal<string>;
-  isShown: () => boolean;
 }
 
 /** Terminals and shells are listed only if their user may have to act, or has missed their end. */
@@ -31,7 +27,7 @@ export function isJobListed(job: JobStatus): boolean {
 
 /** A user's jobs, newest first, on the home page and in JupyterLab. */
 export function JobList(props: JobsProps) {
-  const [all, trouble] = usePolled<JobStatus[]>(`${props.base}nbos/jobs`, props.isShown);
+  const [all, trouble] = useWatched<JobStatus[]>('jobs');
   const own = all?.filter((job) => job.user === props.user && isJobListed(job)).reverse();
   return (
     <div class="jobs">
@@ -80,12 +76,7 @@ export function jobStateText({ state, cause, exitCode, endedAt }: JobStatus): st
 }
 
 /** One job, with its buttons and its log. */
-export function JobItem({
-  job,
-  base,
-  opened,
-  isShown,
-}: Omit<JobsProps, 'user'> & { job: JobStatus }) {
+export function JobItem({ job, base, opened }: Omit<JobsProps, 'user'> & { job: JobStatus }) {
   const { id, gpus, reason, submittedAt, endedAt } = job;
   const [outcome, setOutcome] = useState('');
   const [url, isOpen] = [`${base}nbos/jobs/${id}`, opened.value === id];
@@ -121,13 +112,13 @@ export function JobItem({
           Cancel
         </button>
       )}
-      {isOpen && <Log url={url} isShown={isShown} />}
+      {isOpen && <Log id={id} />}
     </article>
   );
 }
 
-function Log({ url, isShown }: { url: string; isShown: () => boolean }) {
-  const [page, trouble] = usePolled<JobLogPage>(`${url}/log?last=${LOG_BYTES}`, isShown);
+function Log({ id }: { id: string }) {
+  const [page, trouble] = useWatched<JobLogPage>(`job-log:${id}`);
   const box = useScrollToEnd<HTMLPreElement>(page?.end);
   if (page === undefined) return <small>{trouble}</small>;
   const bytes = page.outputs.map(({ data }) => atob(data)).join('');

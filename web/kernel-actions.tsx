@@ -8,7 +8,7 @@ import { waitTimeText } from './display-text.ts';
 import { requestGateway } from './gateway-request.ts';
 import type { NotebookRow } from './host-and-notebook-rows.ts';
 import { shownDashboardView } from './model/signals.ts';
-import { systemStatus } from './status-polling.ts';
+import { systemStatus } from './system-status.ts';
 
 /** Something that a user can do to a notebook. */
 interface Action {

@@ -14,7 +14,7 @@ import { HeldList, KernelActionButtons, LastActionResult } from './kernel-action
 import { selectedCellNumber, shownDashboardView } from './model/signals.ts';
 import type { CellView } from './model/view-types.ts';
 import { NotebookStateBadge } from './state-badge.tsx';
-import { systemStatus } from './status-polling.ts';
+import { systemStatus } from './system-status.ts';
 
 /** Cells shown before "Show all". More would slow the page. */
 const MANY_CELLS = 200;

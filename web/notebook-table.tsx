@@ -14,7 +14,7 @@ import {
   sortOrder,
 } from './notebook-sorting.ts';
 import { NotebookStateBadge, toggleNotebookSelection } from './state-badge.tsx';
-import { systemStatus } from './status-polling.ts';
+import { systemStatus } from './system-status.ts';
 
 /** Rows shown before "Show all". More would push other sections down and slow the page. */
 const MANY = 25;

@@ -1,3 +1,4 @@
+import { computed } from '@preact/signals';
 import { render } from 'preact';
 import type { JobStatus } from '../live/protocol/api/job-types.ts';
 import { ActivityLog } from './activity.tsx';
@@ -18,12 +19,12 @@ import { JobDetailsPanel, JobTable } from './job-table.tsx';
 import { ActionConfirmDialog } from './kernel-actions.tsx';
 import { LongestWaits } from './longest-waits.tsx';
 import {
+  followJournalWhile,
   isFinishedRun,
   journalError,
   selectedMoment,
   selectedNotebookId,
   shownDashboardView,
-  startModelWorker,
   viewedRun,
 } from './model/signals.ts';
 import { NotebookDetails } from './notebook-details.tsx';
@@ -38,31 +39,39 @@ import {
   selectedPage,
   syncWithBrowserHistory,
 } from './routing.ts';
-import { pollStatus, statusError, systemStatus } from './status-polling.ts';
+import { statusError, systemStatus, watchStatus } from './system-status.ts';
 import { TimeSlider, UsageChart } from './usage-chart.tsx';
-import { usePolled } from './use-polled.ts';
+import { useWatched } from './use-watched.ts';
 import { WorkloadsSection } from './workloads/workloads.tsx';
 
 const root = document.getElementById('page');
 
+/** The page that is shown. Only administrators have People and Hosts, and only others a home. */
+const shownPage = computed((): PageName | 'home' => {
+  const isAdmin = systemStatus.value?.user?.admin;
+  if (isAdmin === true) return selectedPage.value ?? 'dashboard';
+  const isHome = hasJupyterLab && isAdmin === false && selectedPage.value !== 'dashboard';
+  return isHome ? 'home' : 'dashboard';
+});
+
 /** The root component of the dashboard, for a live system or a finished run. */
 export function DashboardPage() {
-  const now = shownDashboardView.value;
+  const shown = shownPage.value;
+  const isDashboard = shown === 'dashboard';
+  const now = isDashboard ? shownDashboardView.value : undefined;
   const told = systemStatus.value;
-  const wrong = statusError.value || journalError.value;
+  const wrong = statusError.value || (isDashboard ? journalError.value : '');
   const isPast = isFinishedRun.value || now?.isPast === true;
   const hosts = hostRows(now, told);
   const usage = shownGpuUsage(now, told);
   const simulated = told?.hosts.filter(({ hasSimulatedGpus }) => hasSimulatedGpus) ?? [];
   const notebooks = notebookRows(now, told);
   const hasHome = hasJupyterLab && told?.user?.admin === false;
-  const isHome = hasHome && selectedPage.value !== 'dashboard';
+  const isHome = shown === 'home';
   const isAdmin = told?.user?.admin === true;
-  const shown = (isAdmin && selectedPage.value) || 'dashboard';
-  const isDashboard = !isHome && shown === 'dashboard';
   const switchPage = (): void =>
     navigateTo(dashboardUrlOf({ page: isHome ? 'dashboard' : undefined }));
-  const [jobs = []] = usePolled<JobStatus[]>('nbos/jobs', () => systemStatus.peek() !== undefined);
+  const [jobs = []] = useWatched<JobStatus[]>(told && isDashboard ? 'jobs' : undefined);
   const job = jobs.find(
     ({ id, kernel }) =>
       id === selectedNotebookId.value || (kernel && kernel === selectedNotebookId.value),
@@ -76,7 +85,7 @@ export function DashboardPage() {
     <>
       <header>
         <h1>NotebookOS</h1>
-        {isAdmin && <Tabs shown={shown} />}
+        {isAdmin && shown !== 'home' && <Tabs shown={shown} />}
         {hasJupyterLab && (
           <a class="open-lab" href={labUrl()}>
             Open JupyterLab
@@ -130,7 +139,7 @@ export function DashboardPage() {
         <PeoplePage status={told} />
       ) : told !== undefined && shown === 'hosts' ? (
         <HostsPage status={told} />
-      ) : isHome ? (
+      ) : told !== undefined && isHome ? (
         <HomePage status={told} hosts={hosts} usage={usage} notebooks={notebooks} />
       ) : (
         <main aria-busy={selectedMoment.value !== undefined && now?.isPast !== true}>
@@ -224,6 +233,9 @@ function Tabs({ shown }: { shown: PageName }) {
 if (root !== null) {
   syncWithBrowserHistory();
   render(<DashboardPage />, root);
-  startModelWorker();
-  void pollStatus();
+  const isLive = !root.hasAttribute('data-finished');
+  if (isLive) watchStatus(() => shownPage.value !== 'people');
+  // Until the status has come, it is unknown whether this user starts on the home page.
+  const isUserKnown = (): boolean => !isLive || systemStatus.value !== undefined;
+  followJournalWhile(() => isUserKnown() && shownPage.value === 'dashboard');
 }

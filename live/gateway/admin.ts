@@ -26,9 +26,13 @@ import type {
   UserUsage,
 } from '../protocol/api/admin-types.ts';
 import { HOST_SHORTAGE_HINT } from '../protocol/api/host-shortage.ts';
-import { stuckDrainProblems } from '../protocol/api/host-stop-risks.ts';
 import { JOB_SESSION_ID } from '../protocol/api/job-types.ts';
 import type { SiteChange } from '../protocol/api/site-changes.ts';
+import {
+  type ClusterStatus,
+  combineStatus,
+  type UserStatus,
+} from '../protocol/api/status-parts.ts';
 import { ownErrorIn } from '../protocol/jupyter/own-errors.ts';
 import { SHARED_KEY_PAIR_NAME } from '../protocol/keys/host-keys.ts';
 import { senderOf } from '../protocol/log/cell-sender.ts';
@@ -49,7 +53,7 @@ import { undoResultOf } from './control/cells/undo-notes.ts';
 import { variableLoadProgressText } from './control/cells/wait-notices.ts';
 import type { ControlPlane } from './control/control-plane.ts';
 import { lacksBufferedOutputs } from './control/delivery/cell-outputs.ts';
-import { currentGpuUsage } from './control/hosts/gpu-usage.ts';
+import { currentGpuUsage, holderNamesOf } from './control/hosts/gpu-usage.ts';
 import type { LiveHost } from './control/hosts/host-registry.ts';
 import { kernelDependsOnHost, shortageNotice } from './control/hosts/host-shortage.ts';
 import { schedulingStatusText } from './control/hosts/scheduling-status.ts';
@@ -136,39 +140,33 @@ export class GatewayAdmin {
   }
 
   status(user: User): SystemStatus {
+    return combineStatus(this.clusterStatus(user.admin), this.userStatus(user));
+  }
+
+  clusterStatus(isForAdmin: boolean): ClusterStatus {
     const { controlPlane, policyName, version, url, disks } = this.#options;
-    const waitingJobs = this.#options.waitingJobs?.(user) ?? [];
-    const unlistedJobs = waitingJobs.filter(
-      (id) => controlPlane.table.get(id) === undefined,
-    ).length;
     const hosts = controlPlane.hosts
       .all()
       .filter(({ isRemoved, isRevoked }) => !(isRemoved && isRevoked))
-      .map((host) => hostStatus(controlPlane, host, user.admin))
-      .map((host) => (user.admin ? this.#withStartCommand(host) : host));
+      .map((host) => hostStatus(controlPlane, host, isForAdmin))
+      .map((host) => (isForAdmin ? this.#withStartCommand(host) : host));
     const fullDisks = disks?.nearlyFull() ?? [];
     const states = new Map(
       Array.from(controlPlane.table, (each) => [each, controlPlane.states.of(each)]),
     );
-    const seen = [...states].filter(([{ meta }]) => user.admin || meta.userId === user.id);
-    const open = seen.filter(([{ isRetained }]) => !isRetained);
-    const closing = seen.filter(([{ isRetained }, { is }]) => isRetained && is === 'saving');
-    const rowsOf = (rows: typeof seen) =>
-      rows.map(([kernel, state]) => this.#kernel(kernel, state, user));
-    const kernels = rowsOf(open);
+    const open = [...states].flatMap(([{ isRetained }, state]) => (isRetained ? [] : state));
     const problems = [
-      ...((user.admin && this.#options.problems?.()) || []),
+      ...((isForAdmin && this.#options.problems?.()) || []),
       ...hosts.flatMap(driverProblem),
       ...hosts
         .flatMap((host) => host.differences ?? [])
         .map(({ what, advice }) => ({ what, advice })),
-      ...(user.admin ? stuckDrainProblems({ hosts, kernels }) : []),
     ];
     const latestAt = Math.max(
       controlPlane.interventions.latestAt,
       this.#options.siteChanges?.latestAt ?? 0,
     );
-    const idleBatch = user.admin && controlPlane.idleBatch.status;
+    const idleBatch = isForAdmin && controlPlane.idleBatch.status;
     return {
       gateway: {
         pid: process.pid,
@@ -177,21 +175,41 @@ export class GatewayAdmin {
         policy: policyName,
         startedAt: this.#startedAt,
       },
-      user: { id: user.id, admin: user.admin },
-      states: countStates([...open, ...closing].map(([, state]) => state)),
-      totals: totalsOf([...states].flatMap(([{ isRetained }, state]) => (isRetained ? [] : state))),
-      keptKernels: [...controlPlane.table].filter(({ isRetained }) => isRetained).length,
+      totals: totalsOf(open),
+      keptKernels: states.size - open.length,
       hosts,
-      gpuUsage: currentGpuUsage(controlPlane, user, states),
+      gpuUsage: currentGpuUsage(controlPlane, isForAdmin, states),
       ...(fullDisks.length > 0 && { fullDisks }),
       ...(problems.length > 0 && { problems }),
-      ...(waitingJobs.length > 0 && { waitingJobs: waitingJobs.length }),
-      ...(unlistedJobs > 0 && { unlistedJobs }),
       ...(latestAt > 0 && { intervenedAt: latestAt }),
       ...(idleBatch && { idleBatch }),
-      kernels,
-      ...(closing.length > 0 && { closing: rowsOf(closing) }),
     };
+  }
+
+  userStatus(user: User): UserStatus {
+    const { table, states } = this.#options.controlPlane;
+    const waitingJobs = this.#options.waitingJobs?.(user) ?? [];
+    const unlistedJobs = waitingJobs.filter((id) => table.get(id) === undefined).length;
+    const seen = this.#kernelsSeenBy(user).map((kernel) => [kernel, states.of(kernel)] as const);
+    const open = seen.filter(([{ isRetained }]) => !isRetained);
+    const closing = seen.filter(([{ isRetained }, { is }]) => isRetained && is === 'saving');
+    const rowsOf = (rows: typeof seen): KernelStatus[] =>
+      rows.map(([kernel, state]) => this.#kernel(kernel, state, user));
+    const names = user.admin ? [] : seen.map(([each]) => [each.session, holderNamesOf(each)]);
+    return {
+      user: { id: user.id, admin: user.admin },
+      states: countStates([...open, ...closing].map(([, state]) => state)),
+      ...(waitingJobs.length > 0 && { waitingJobs: waitingJobs.length }),
+      ...(unlistedJobs > 0 && { unlistedJobs }),
+      kernels: rowsOf(open),
+      ...(closing.length > 0 && { closing: rowsOf(closing) }),
+      holderNames: Object.fromEntries(names),
+    };
+  }
+
+  #kernelsSeenBy(user: User): LiveKernel[] {
+    const { table } = this.#options.controlPlane;
+    return user.admin ? [...table] : table.ofUser(user.id);
   }
 
   #withStartCommand(host: HostStatus): HostStatus {
@@ -479,20 +497,22 @@ export class GatewayAdmin {
   }
 
   usageOfEach(users: readonly string[]): UserUsage[] {
-    const closed = Map.groupBy(this.closedNotebooks({ id: '', admin: true }), ({ user }) => user);
     const jobLogBytes = this.#options.jobLogBytes?.();
     return this.#options.controlPlane.quotas.usageOfEach(users).map((usage) => ({
       ...usage,
-      closedMb: closed.get(usage.name)?.reduce((sum, { mb }) => sum + mb, 0) ?? 0,
+      closedMb: this.closedNotebooks({ id: usage.name, admin: false }).reduce(
+        (sum, { mb }) => sum + mb,
+        0,
+      ),
       jobLogsMb: (jobLogBytes?.get(usage.name) ?? 0) / 1e6,
     }));
   }
 
   /** The closed notebooks that `user` may see, the largest first. */
   closedNotebooks(user: User): ClosedNotebook[] {
-    const { table, limits } = this.#options.controlPlane;
-    return [...table]
-      .filter(({ meta, isRetained }) => isRetained && (user.admin || meta.userId === user.id))
+    const { limits } = this.#options.controlPlane;
+    return this.#kernelsSeenBy(user)
+      .filter(({ isRetained }) => isRetained)
       .map(({ id, meta, report }) => ({
         id,
         user: meta.userId,
@@ -523,13 +543,13 @@ export class GatewayAdmin {
 
   /** Ids of a user's kernels that are not shut down. */
   kernelsOf(user: string): string[] {
-    const own = [...this.#options.controlPlane.table].filter(({ meta }) => meta.userId === user);
+    const own = this.#options.controlPlane.table.ofUser(user);
     return own.filter(({ isRetained }) => !isRetained).map(({ id }) => id);
   }
 
   /** Ids of a user's kernels that are shut down, and whose variables are retained. */
   retainedOf(user: string): string[] {
-    const own = [...this.#options.controlPlane.table].filter(({ meta }) => meta.userId === user);
+    const own = this.#options.controlPlane.table.ofUser(user);
     return own.filter(({ isRetained }) => isRetained).map(({ id }) => id);
   }
 

@@ -12,7 +12,7 @@ import {
   SIGN_IN_TOKEN_LABEL,
 } from '../../live/protocol/api/sign-in-links-and-csv.ts';
 import { askForConfirmation } from '../dialog.tsx';
-import { usePolled } from '../use-polled.ts';
+import { useWatched } from '../use-watched.ts';
 import { AddedPeopleResult, AddPeopleForm } from './add-people.tsx';
 import { type PersonRecord, QuotaDialog, SignInLinkDialog } from './person-dialogs.tsx';
 import { removePerson } from './requests.ts';
@@ -24,19 +24,15 @@ type Opened = { dialog: keyof typeof DIALOGS; person: PersonRecord } | 'add';
 
 /** The administrator's page of users: one table, with each everyday action in its row. */
 export function PeoplePage({ status }: { status: SystemStatus }) {
-  const [users, trouble] = usePolled<UserUsage[]>('nbos/users');
-  const [tokens] = usePolled<TokenRecord[]>('nbos/tokens');
+  const [users, trouble] = useWatched<UserUsage[]>('users');
+  const [tokens] = useWatched<TokenRecord[]>('tokens');
   const [wanted, setWanted] = useState('');
   const [opened, setOpened] = useState<Opened>();
   if (users === undefined || tokens === undefined)
     return <p class="help">{trouble || 'Loading …'}</p>;
+  const tokensByUser = Map.groupBy(tokens, ({ name }) => name);
   const people = users
-    .map(
-      (usage): PersonRecord => ({
-        usage,
-        tokens: tokens.filter(({ name }) => name === usage.name),
-      }),
-    )
+    .map((usage): PersonRecord => ({ usage, tokens: tokensByUser.get(usage.name) ?? [] }))
     .filter(({ usage }) => usage.name.includes(wanted.trim().toLowerCase()))
     .sort((a, b) => ORDER.compare(a.usage.name, b.usage.name));
   const kinds = QUOTA_KINDS.filter((kind) => users.some((user) => isQuotaShown(kind, user)));

@@ -1,14 +1,14 @@
 import { useState } from 'preact/hooks';
 import type { MonthlyUsage } from '../../live/protocol/api/admin-types.ts';
 import { usageCsv } from '../../live/protocol/api/sign-in-links-and-csv.ts';
-import { usePolled } from '../use-polled.ts';
+import { useWatched } from '../use-watched.ts';
 import { DownloadCsvButton } from './download-csv-button.tsx';
 
 /** GPU-hours by user and month, as `nbos usage` prints them. */
 export function UsagePage() {
   const [dates, setDates] = useState({ from: '', to: '' });
   const query = new URLSearchParams(Object.entries(dates).filter(([, date]) => date !== ''));
-  const [rows = [], trouble] = usePolled<MonthlyUsage[]>(`nbos/usage?${query}`);
+  const [rows = [], trouble] = useWatched<MonthlyUsage[]>(`usage:${query}`);
   const total = rows.reduce((sum, { gpuHours }) => sum + gpuHours, 0);
   const hasRows = trouble === '' && rows.length > 0;
   return (

@@ -1,4 +1,5 @@
 import { requestGateway } from '../gateway-request.ts';
+import { pageConnection } from '../page-connection.ts';
 import type {
   Application,
   FileBrowser,
@@ -134,6 +135,7 @@ containers['notebookos'] = {
     const isServed = lab.PageConfig.getOption('nbosUser') !== '';
     const pluginsOf = isServed ? servedPluginsOf : forwardedPluginsOf;
     const hasRoutes = isServed || lab.PageConfig.getOption('nbosForwards') === 'true';
+    if (hasRoutes) pageConnection(lab.PageConfig.getOption('baseUrl'));
     const more = hasRoutes ? pluginsOf({ ...lab, ...(await load(SERVED_PACKAGES)) }) : [];
     return () => ({ __esModule: true, default: [pluginOf(lab), ...more] });
   },

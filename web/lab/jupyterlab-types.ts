@@ -53,6 +53,7 @@ export interface Kernel extends LabSocketConnection {
   readonly info: Promise<{ supported_features?: string[] }>;
   readonly iopubMessage: Signal<LabKernelMessage>;
   readonly statusChanged: Signal<string>;
+  readonly connectionStatusChanged: Signal<string>;
   requestExecute(
     content: object,
     disposeOnDone: boolean,

@@ -40,6 +40,12 @@ export class CellReattacher {
     kernel.statusChanged.connect(this.#statusChanged);
   }
 
+  /** Whether `update` has work to do, even if the kernel's status is the same as before. */
+  get needsUpdate(): boolean {
+    const isCutOff = [...(this.#followed?.values() ?? [])].some((each) => each.isCutOff);
+    return isCutOff || this.#needsList() || this.#pending().length > 0;
+  }
+
   /**
    * Call with each new kernel status. Requests the cell list and any outputs that are still
    * missing.

@@ -2,6 +2,7 @@ import {
   NBOS_SUPPORTED_FEATURE,
   type NotebookControlRequest,
   type NotebookStatus,
+  STATUS_HOLD_MS,
 } from '../../live/protocol/api/notebook-status.ts';
 import { SAVING_LABELS } from '../../live/protocol/api/saving-status.ts';
 import { showLabDialog } from './dialog.ts';
@@ -19,7 +20,8 @@ import { openStatusMenu } from './status-menu.ts';
 import { CRASHED, statusButtonSegments, statusDetailLines, statusDotKind } from './status-text.ts';
 import { duplicateWithVariables, runUndo } from './variable-commands.ts';
 
-const POLL_MS = 1_000;
+/** The least time between two requests for news. */
+const RENEW_MS = 1_000;
 const ANSWER_MS = 5_000;
 
 const indicators = new WeakMap<NotebookPanel, Indicator>();
@@ -39,7 +41,7 @@ export function addStatusButton(lab: LabModules, app: Application, panel: Notebo
   return widget;
 }
 
-/** The toolbar button of one notebook. It polls the kernel's status and opens the menu. */
+/** The toolbar button of one notebook. It shows the kernel's status and opens the menu. */
 class Indicator {
   readonly widget: Widget;
   readonly #lab: LabModules;
@@ -50,7 +52,10 @@ class Indicator {
   #kernel: Kernel | undefined;
   #status: NotebookStatus | undefined;
   #reattachment: CellReattacher | undefined;
-  #isAsking = false;
+  /** the version of `#status`; undefined if the next request must be answered at once */
+  #version: string | undefined;
+  /** the latest request for the status, until it has ended */
+  #asking: { readonly isHeld: boolean } | undefined;
   /** the administrator's action that was announced last */
   #announced = '';
 
@@ -68,17 +73,15 @@ class Indicator {
     this.#button.setAttribute('aria-haspopup', 'menu');
     this.#button.addEventListener('click', () => this.#open());
     const follow = (): void => void this.#follow();
-    const poll = (): void => void this.#poll();
     const { kernelChanged, statusChanged } = panel.sessionContext;
     kernelChanged.connect(follow);
-    statusChanged.connect(poll);
-    const timer = setInterval(poll, POLL_MS);
+    statusChanged.connect(this.#refresh);
+    const timer = setInterval(() => this.#awaitNews(), RENEW_MS);
     this.widget.disposed.connect(() => {
       clearInterval(timer);
-      this.#kernel?.iopubMessage.disconnect(this.#onMessage);
-      this.#reattachment?.close();
+      this.#leaveKernel();
       kernelChanged.disconnect(follow);
-      statusChanged.disconnect(poll);
+      statusChanged.disconnect(this.#refresh);
     });
     follow();
   }
@@ -91,16 +94,23 @@ class Indicator {
     const current = (): Kernel | undefined =>
       this.#panel.sessionContext.session?.kernel ?? undefined;
     const kernel = current();
-    this.#kernel?.iopubMessage.disconnect(this.#onMessage);
-    this.#kernel = undefined;
-    this.#reattachment?.close();
+    this.#leaveKernel();
     this.widget.setHidden(true);
     if (kernel === undefined || !(await this.#isOurs(kernel)) || kernel !== current()) return;
     this.#kernel = kernel;
     kernel.iopubMessage.connect(this.#onMessage);
+    kernel.connectionStatusChanged.connect(this.#refresh);
     this.#reattachment?.close();
     this.#reattachment = new CellReattacher(this.#lab, this.#panel, kernel);
-    await this.#poll();
+    this.#refresh();
+  }
+
+  #leaveKernel(): void {
+    this.#kernel?.iopubMessage.disconnect(this.#onMessage);
+    this.#kernel?.connectionStatusChanged.disconnect(this.#refresh);
+    this.#kernel = undefined;
+    this.#asking = undefined;
+    this.#reattachment?.close();
   }
 
   /**
@@ -113,7 +123,7 @@ class Indicator {
     return info?.supported_features?.includes(NBOS_SUPPORTED_FEATURE) === true;
   }
 
-  /** A kernel that an administrator shuts down answers no further poll, so its last note counts. */
+  /** A kernel that an administrator shuts down answers no further request, so its last note counts. */
   readonly #onMessage = (_: unknown, { metadata }: LabKernelMessage): void => {
     const text = metadata?.['nbos_text'];
     if (metadata?.['nbos_note'] === 'administrator' && typeof text === 'string')
@@ -130,22 +140,49 @@ class Indicator {
     this.#lab.Notification.warning(`${name}: ${summary}`, { autoClose: false, actions });
   }
 
-  async #poll(): Promise<void> {
-    const kernel = this.#kernel;
-    if (kernel === undefined || this.#isAsking || document.hidden || !this.#panel.isVisible) return;
-    this.#isAsking = true;
-    // `sendNotebookRequest` rejects if the kernel is dead or disposed; treat that like a missing
-    // reply.
-    const reply = await sendNotebookRequest(kernel, {}, ANSWER_MS).catch(() => undefined);
-    this.#isAsking = false;
-    const isConnecting = this.widget.isHidden && kernel.connectionStatus !== 'connected';
-    if (kernel !== this.#kernel || isConnecting) return;
-    this.#show(reply?.status === 'ok' ? reply : undefined);
-    if (reply?.status === 'ok') await this.#reattachment?.update(reply).catch(console.warn);
+  /** Asks for the status as it is now, in place of a request that the gateway holds. */
+  readonly #refresh = (): void => {
+    this.#version = undefined;
+    if (this.#asking?.isHeld === false) return;
+    this.#asking = undefined;
+    void this.#ask();
+  };
+
+  /**
+   * Keeps a request with the gateway, which answers it when the status changes. The request goes
+   * over the kernel's connection, because a Jupyter server may forward nothing else.
+   */
+  #awaitNews(): void {
+    if (this.#reattachment?.needsUpdate) this.#refresh();
+    else if (this.#asking === undefined) void this.#ask();
   }
 
-  #show(status: NotebookStatus | undefined): void {
+  async #ask(): Promise<void> {
+    const kernel = this.#kernel;
+    if (kernel === undefined || document.hidden || !this.#panel.isVisible) return;
+    const since = this.#version;
+    const asking = { isHeld: since !== undefined };
+    this.#asking = asking;
+    const asked =
+      since === undefined
+        ? sendNotebookRequest(kernel, {}, ANSWER_MS)
+        : sendNotebookRequest(kernel, { since }, STATUS_HOLD_MS + ANSWER_MS);
+    // `sendNotebookRequest` rejects if the kernel is dead or disposed; treat that like a missing
+    // reply.
+    const reply = await asked.catch(() => undefined);
+    if (asking !== this.#asking) return;
+    this.#asking = undefined;
+    const status = reply?.status === 'ok' ? reply : undefined;
+    // A Jupyter server loses a held request when it reconnects to the gateway.
+    if (asking.isHeld && status === undefined) return this.#refresh();
+    if (this.widget.isHidden && kernel.connectionStatus !== 'connected') return;
+    this.#show(status);
+    if (status !== undefined) await this.#reattachment?.update(status).catch(console.warn);
+  }
+
+  #show(status: (NotebookStatus & { version?: string }) | undefined): void {
     this.#status = status;
+    this.#version = status?.version;
     if (status?.intervention) this.#announce(status.intervention.text);
     const parts = status === undefined ? ['No response'] : statusButtonSegments(status);
     const button = this.#button;

@@ -1,4 +1,4 @@
-import { effect, signal } from '@preact/signals';
+import { computed, effect, signal, untracked } from '@preact/signals';
 import type { ViewedRunInfo } from '../../core/record/recorded-run-history.ts';
 import type { ChartData, WhatIfAnswer, WhatIfScenario } from './chart-types.ts';
 import type { PageToWorkerMessage, WorkerToPageMessage } from './messages.ts';
@@ -32,10 +32,26 @@ export const requestedWhatIf = signal<WhatIfScenario | undefined>(undefined);
 export const whatIfAnswer = signal<WhatIfAnswer | undefined>(undefined);
 
 /**
+ * Follows the gateway's journal while `isShown` and the tab is visible. The journal's event stream
+ * takes one of the few connections that a browser allows per server.
+ */
+export function followJournalWhile(isShown: () => boolean): void {
+  const isTabHidden = signal(document.hidden);
+  document.addEventListener('visibilitychange', () => (isTabHidden.value = document.hidden));
+  const isHidden = computed(() => isTabHidden.value || !isShown());
+  let worker: Worker | undefined;
+  effect(() => {
+    const message: PageToWorkerMessage = { isHidden: isHidden.value };
+    if (worker !== undefined) worker.postMessage(message);
+    else if (!isHidden.value) worker = untracked(startModelWorker);
+  });
+}
+
+/**
  * Starts the web worker that replays the journal and fills the signals above. The page only renders
  * those signals.
  */
-export function startModelWorker(): void {
+function startModelWorker(): Worker {
   const worker = new Worker('web/worker.js', { type: 'module' });
   const notify = (message: PageToWorkerMessage): void => worker.postMessage(message);
   worker.onmessage = ({ data }: MessageEvent<WorkerToPageMessage>) => {
@@ -47,14 +63,11 @@ export function startModelWorker(): void {
       isFinishedRun.value = true;
       void askForRun();
     }
-    if (data.isOutdated) loadAgain();
+    if (data.isOutdated) reloadAfterUpgrade();
   };
   worker.onerror = () => {
     journalError.value = 'The dashboard stopped working. Reload the page.';
   };
-  // Tell the worker when the tab is hidden, so that it closes its event stream from the gateway.
-  // Browsers allow only a few connections per server.
-  document.addEventListener('visibilitychange', () => notify({ isHidden: document.hidden }));
   effect(() => notify({ chosen: selectedNotebookId.value }));
   effect(() => notify({ moment: selectedMoment.value ?? -1 }));
   effect(() => notify({ span: chartSpanMs.value ?? 0 }));
@@ -62,6 +75,7 @@ export function startModelWorker(): void {
     whatIfAnswer.value = undefined;
     if (requestedWhatIf.value !== undefined) notify({ wanted: requestedWhatIf.value });
   });
+  return worker;
 }
 
 async function askForRun(): Promise<void> {
@@ -72,7 +86,7 @@ async function askForRun(): Promise<void> {
 const AGAIN_MS = 60_000;
 
 /** Reloads the page after a gateway upgrade, at most once a minute. */
-function loadAgain(): void {
+export function reloadAfterUpgrade(): void {
   const last = Number(sessionStorage.getItem('loaded-again') ?? 0);
   if (Date.now() - last < AGAIN_MS) return;
   sessionStorage.setItem('loaded-again', String(Date.now()));

@@ -1,4 +1,4 @@
-import { signal } from '@preact/signals';
+import { effect, signal } from '@preact/signals';
 import type {
   ChangeWorkloadRequest,
   StartWorkloadRequest,
@@ -7,9 +7,8 @@ import type {
   TraceFile,
   Workload,
 } from '../../live/protocol/api/workload-types.ts';
+import { pageConnection } from '../page-connection.ts';
 import { traceNameFromFileName } from './derive-names.ts';
-
-const EVERY_MS = 1_000;
 
 export const workloadList = signal<readonly Workload[]>([]);
 export const traceList = signal<readonly TraceFile[]>([]);
@@ -21,28 +20,27 @@ export const lastRequestError = signal('');
 /** result of `nbos trace check` for the chosen trace; a status string until it arrives */
 export const traceCheckResult = signal<TraceCheck | string>('');
 
-let isFollowing = false;
-
-/** Starts polling the workloads every second. */
-export function pollWorkloads(): void {
-  if (isFollowing) return;
-  isFollowing = true;
-  void poll();
-  setInterval(() => {
-    if (!document.hidden) void poll();
-  }, EVERY_MS);
-}
-
-async function poll(): Promise<void> {
-  const all = await fetch('nbos/workloads').catch(() => undefined);
-  if (!all?.ok) return;
-  workloadList.value = (await all.json()) as Workload[];
-  // Show the newest workload unless an existing one is selected.
-  if (!workloadList.value.some(({ name }) => name === shownWorkloadName.value))
-    shownWorkloadName.value = workloadList.value.at(-1)?.name ?? '';
-  const { value: name } = shownWorkloadName;
-  const answer = name === '' ? undefined : await fetch(at(name)).catch(() => undefined);
-  shownWorkload.value = answer?.ok ? ((await answer.json()) as Workload) : undefined;
+/** Keeps the list of workloads and the shown one up to date. Returns a function that ends this. */
+export function watchWorkloads(): () => void {
+  const stopList = pageConnection().watch<Workload[]>('workloads', ({ value: all = [] }) => {
+    workloadList.value = all;
+    // Show the newest workload unless an existing one is selected.
+    if (!all.some(({ name }) => name === shownWorkloadName.peek()))
+      shownWorkloadName.value = all.at(-1)?.name ?? '';
+  });
+  const stopShown = effect(() => {
+    const { value: name } = shownWorkloadName;
+    if (name === '') shownWorkload.value = undefined;
+    else
+      return pageConnection().watch<Workload>(`workload:${name}`, ({ value, error }) => {
+        shownWorkload.value = error === '' ? value : undefined;
+      });
+    return undefined;
+  });
+  return () => {
+    stopList();
+    stopShown();
+  };
 }
 
 function at(name: string): string {
@@ -69,7 +67,8 @@ export async function requestWorkloadStart(wanted: StartWorkloadRequest): Promis
   const workload = await ask<Workload>('POST', 'nbos/workloads', wanted);
   if (workload === undefined) return false;
   shownWorkloadName.value = workload.name;
-  workloadList.value = [...workloadList.value, workload];
+  if (!workloadList.value.some(({ name }) => name === workload.name))
+    workloadList.value = [...workloadList.value, workload];
   return true;
 }
 

@@ -1,15 +1,16 @@
 import { Fragment } from 'preact';
+import { useEffect } from 'preact/hooks';
 import type { Workload } from '../../live/protocol/api/workload-types.ts';
 import { askForConfirmation } from '../dialog.tsx';
-import { systemStatus } from '../status-polling.ts';
+import { systemStatus } from '../system-status.ts';
 import { formatHours, SessionTimelines, WorkloadGpuChart } from './charts.tsx';
 import {
   lastRequestError,
-  pollWorkloads,
   requestWorkloadChange,
   requestWorkloadRemoval,
   shownWorkload,
   shownWorkloadName,
+  watchWorkloads,
   workloadList,
 } from './requests.ts';
 import { SpeedSlider } from './speed-slider.tsx';
@@ -19,8 +20,9 @@ import { StartWorkloadForm } from './start-form.tsx';
  * The dashboard section in which administrators start and watch replays of traces on the cluster.
  */
 export function WorkloadsSection() {
-  if (systemStatus.value?.user?.admin !== true) return null;
-  pollWorkloads();
+  const isAdmin = systemStatus.value?.user?.admin === true;
+  useEffect(() => (isAdmin ? watchWorkloads() : undefined), [isAdmin]);
+  if (!isAdmin) return null;
   return (
     <section class="wide workloads">
       <h2>Workloads</h2>

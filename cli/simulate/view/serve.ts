@@ -60,8 +60,6 @@ export async function serveView(
     context.set('user', { id: 'viewer', admin: true });
     return next();
   });
-  // A finished run has no live status.
-  app.get('/nbos/status', (context) => context.body(null, 204));
   app.get('/nbos/run', (context) => context.json(run));
   app.get('/nbos/what-if-basis', async (context) => {
     try {
@@ -73,7 +71,10 @@ export async function serveView(
   });
   const parts = new JournalChunkReader(folder);
   const streams = new JournalStreams(() => parts, HTTP_LIMITS, { isOver: true });
-  for (const { method, path, handle } of [...dashboardRoutes(), ...streams.routes()])
+  for (const { method, path, handle } of [
+    ...dashboardRoutes(() => 'finished'),
+    ...streams.routes(),
+  ])
     app.on(method, path, (context) => handle(context as ApiContext));
   const server = createAdaptorServer({ fetch: app.fetch });
   await listen(server, { host: '127.0.0.1', port });

@@ -28,6 +28,7 @@ import type { TrashEntry } from '../../protocol/api/trash.ts';
 import { HttpError } from '../http/responses.ts';
 import { type ArchiveMember, listArchiveMembers, readArchiveMember } from './archive-members.ts';
 import { checkpointTime, makeCheckpointFolder, withCheckpointLocation } from './checkpoints.ts';
+import { nextFileStamp } from './file-stamps.ts';
 import {
   copyTree,
   deleteTree,
@@ -111,6 +112,14 @@ export class WorkspaceFileOperations {
   async entry(path: string): Promise<WorkspaceEntry> {
     const parts = checkedPathSegments(path);
     return this.#walk.to(parts, true, (place) => entryOf(parts, place, place.found));
+  }
+
+  /**
+   * Waits for a change of a file; see `nextFileStamp`.
+   * @throws HttpError 403, 404
+   */
+  async nextStamp(path: string, known: string | undefined): Promise<string> {
+    return this.#at(path, true, ({ folder, name }) => nextFileStamp(folder.at(name), known));
   }
 
   /**

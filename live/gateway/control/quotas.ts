@@ -126,11 +126,11 @@ export class QuotaEnforcer {
   }
 
   /** The total GPUs that the user's kernels were started with, in thousandths, if they count. */
-  #startedGpuMillis(name: string, kernels: Iterable<LiveKernel> = this.#options.table): number {
+  #startedGpuMillis(name: string): number {
     if (!this.#options.loop.core.state.reserves) return 0;
     let sum = 0;
-    for (const { meta, isRetained } of kernels)
-      if (meta.userId === name && !isRetained) sum += meta.need.gpuMillis;
+    for (const { meta, isRetained } of this.#options.table.ofUser(name))
+      if (!isRetained) sum += meta.need.gpuMillis;
     return sum;
   }
 
@@ -180,16 +180,14 @@ export class QuotaEnforcer {
     return this.usageOfEach([name])[0]!;
   }
 
-  /** Goes through the kernels once, however many users are named. */
   usageOfEach(names: readonly string[]): UserUsage[] {
-    const named = new Set(names);
-    const open = [...this.#options.table].filter(
-      ({ meta, isRetained }) => named.has(meta.userId) && !isRetained,
-    );
-    const kernels = Map.groupBy(open, ({ meta }) => meta.userId);
     const loads = Map.groupBy(this.#options.loads?.() ?? [], ({ user }) => user);
-    for (const session of this.#held.keys()) this.#count(session);
-    return names.map((name) => this.#usage(name, kernels.get(name) ?? [], loads.get(name) ?? []));
+    return names.map((name) => {
+      const own = this.#options.table.ofUser(name);
+      for (const { session } of own) this.#count(session);
+      const open = own.filter(({ isRetained }) => !isRetained);
+      return this.#usage(name, open, loads.get(name) ?? []);
+    });
   }
 
   #usage(
@@ -201,7 +199,7 @@ export class QuotaEnforcer {
     const days = [...this.#days].filter(([day]) => day >= first);
     const gpuMs = days.reduce((sum, [, users]) => sum + (users.get(name) ?? 0), 0);
     const ofCells = kernels.reduce((sum, { session }) => sum + this.#cellGpuMillis(session), 0);
-    const gpuMillis = Math.max(this.#startedGpuMillis(name, kernels), ofCells);
+    const gpuMillis = Math.max(this.#startedGpuMillis(name), ofCells);
     const bytes = kernels.reduce(
       (sum, { report }) => sum + report.stateBytes + (report.historyBytes ?? 0),
       0,

@@ -77,15 +77,15 @@ export class UsageHistory {
   /** Monthly usage between two dates, inclusive. Each is an ISO year, month or day. */
   between(from: string, to: string): MonthlyUsage[] {
     const isWithin = (day: string): boolean => day >= from && day.slice(0, to.length) <= to;
-    const rows = [...this.#months].flatMap(([month, users]) =>
-      [...users].map(([user, days]) => {
-        const wanted = days.filter((_, at) =>
-          isWithin(`${month}-${String(at + 1).padStart(2, '0')}`),
-        );
-        const seconds = wanted.reduce((sum, each) => sum + each, 0);
+    const rows = [...this.#months].flatMap(([month, users]) => {
+      const isWanted = Array.from({ length: 31 }, (_, at) =>
+        isWithin(`${month}-${String(at + 1).padStart(2, '0')}`),
+      );
+      return Array.from(users, ([user, days]) => {
+        const seconds = days.reduce((sum, each, at) => (isWanted[at] ? sum + each : sum), 0);
         return { month, user, gpuHours: seconds / SECONDS_PER_HOUR };
-      }),
-    );
+      });
+    });
     const used = rows.filter(({ gpuHours }) => gpuHours > 0);
     return used.sort((a, b) => (a.month + a.user < b.month + b.user ? -1 : 1));
   }

@@ -9,16 +9,14 @@ import { registerLabelledMetric, registerScrapedMetrics } from './scraped-metric
 
 export const BYTES_PER_MB = 2 ** 20;
 
-/** Only the metric `nbos_user_…` has names, and /metrics shows it to administrators alone. */
-const SCRAPER = { id: '', admin: true };
-
 /**
  * Registers the metrics of GPU memory. The returned function must be called after every event of
  * the scheduler.
  */
 export function gpuMetrics(registry: Registry, site: Parameters<typeof currentGpuUsage>[0]) {
   const { state } = site.loop.core;
-  const usage = () => currentGpuUsage(site, SCRAPER);
+  // Only the metric `nbos_user_…` has names, and /metrics shows it to administrators alone.
+  const usage = () => currentGpuUsage(site, true);
   new Gauge({
     name: 'nbos_gpu_memory_bytes',
     help: "Each GPU's memory: running, idle, waiting, outside, reserved or free",

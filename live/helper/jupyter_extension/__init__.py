@@ -18,6 +18,7 @@ def _load_jupyter_server_extension(app: Any) -> None:
     from .gateway import Gateway
     from .handlers import ForwardingHandler, SavingHandler
     from .kernel_socket import BinaryKernelConnection
+    from .page_updates import PageUpdatesHandler
 
     settings = app.web_app.settings
     settings['nbos_gateway'] = Gateway()
@@ -25,5 +26,6 @@ def _load_jupyter_server_extension(app: Any) -> None:
     settings.setdefault('page_config_data', {})['nbosForwards'] = True
     app.web_app.add_handlers('.*', [
         (rf'{app.base_url}nbos/(me|jobs(?:/[\w/]+)?)', ForwardingHandler),
+        (rf'{app.base_url}nbos/updates', PageUpdatesHandler),
         (rf'{app.base_url}api/contents(?P<path>/.+\.ipynb)', SavingHandler),
     ])

@@ -11,7 +11,7 @@ from typing import Any
 from urllib.parse import quote
 
 from jupyter_server.gateway.gateway_client import GatewayClient
-from tornado import httpclient, web
+from tornado import httpclient, web, websocket
 
 REQUEST_SECONDS = 120
 # How long the result of a directory's probe is used.
@@ -62,6 +62,13 @@ class Gateway:
     async def request(self, method: str, path: str, body: Any = None) -> httpclient.HTTPResponse:
         _, token = await self.own_login()
         return await self.fetch(token, method, path, body)
+
+    async def connect(self, path: str) -> websocket.WebSocketClientConnection:
+        _, token = await self.own_login()
+        config = GatewayClient.instance()
+        options = {**config.load_connection_args(), 'headers': {'Authorization': f'token {token}'}}
+        return await websocket.websocket_connect(
+            httpclient.HTTPRequest(f'{config.ws_url.rstrip("/")}/{path}', **options))
 
     async def path_of(self, folder: Path, root: Path) -> str | None:
         """The gateway's path of a local directory, or None if the gateway cannot see it."""

@@ -22,7 +22,11 @@ export interface NamedGpuHolder extends GpuHolderUsage {
   readonly pid?: number;
   /** the state of its notebook, where that explains more than `state`, which is the scheduler's */
   readonly notebookState?: NotebookState;
+  /** the scheduler's number of a holder without names; only in `ClusterStatus` */
+  readonly session?: number;
 }
+
+export type GpuHolderNames = Pick<NamedGpuHolder, 'kernel' | 'user' | 'name'>;
 
 export type GpuWithNamedHolders = GpuUsage<NamedGpuHolder, string>;
 export interface NamedClusterGpuUsage extends ClusterUsage<NamedGpuHolder, string> {
@@ -35,7 +39,7 @@ export const EMPTY_GPU_USAGE: NamedClusterGpuUsage = { gpus: [], parked: [], wai
 export interface UsageNameLookup {
   host(host: number): string;
   /** undefined for a session that the viewer may not see */
-  session(session: number): Pick<NamedGpuHolder, 'kernel' | 'user' | 'name'> | undefined;
+  session(session: number): GpuHolderNames | { session: number } | undefined;
 }
 
 /** `states` has the state of each session. */
@@ -72,6 +76,19 @@ export function addNamesToUsage(
     }),
     waiting: waiting.map(named),
     ...(heldUp.length > 0 && { heldUp }),
+  };
+}
+
+/** Changes every holder, whether it is on a GPU, is parked or waits. */
+export function mapGpuHolders(
+  { gpus, parked, waiting, heldUp }: NamedClusterGpuUsage,
+  change: (holder: NamedGpuHolder) => NamedGpuHolder,
+): NamedClusterGpuUsage {
+  return {
+    gpus: gpus.map((gpu) => ({ ...gpu, holders: gpu.holders.map(change) })),
+    parked: parked.map(({ host, gpu, ...holder }) => ({ ...change(holder), host, gpu })),
+    waiting: waiting.map(change),
+    ...(heldUp && { heldUp: heldUp.map(change) }),
   };
 }
 
@@ -115,7 +132,12 @@ export function queuePositionText({ forMs = 0, isParked }: NamedGpuHolder, place
   return `${rank} in line, for ${roughTime(forMs)}${isParked ? ', parked in RAM' : ''}`;
 }
 
-/** Whole seconds below a minute, and whole minutes above. */
+/** Rounds down to whole seconds below a minute, and to whole minutes above. */
+export function coarseDurationMs(ms: number): number {
+  return ms - (ms % (ms < 60_000 ? 1000 : 60_000));
+}
+
 function roughTime(ms: number): string {
-  return ms < 60_000 ? `${Math.floor(ms / 1000)} s` : formatDuration(ms - (ms % 60_000));
+  const coarseMs = coarseDurationMs(ms);
+  return ms < 60_000 ? `${coarseMs / 1000} s` : formatDuration(coarseMs);
 }

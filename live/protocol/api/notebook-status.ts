@@ -17,11 +17,16 @@ export const NOTEBOOK_REPLY_MSG_TYPE = 'nbos_notebook_reply';
 /** Type of the iopub message in which the gateway sends all outputs of one cell so far. */
 export const CELL_OUTPUTS_MSG_TYPE = 'nbos_cell_outputs';
 
+/** How long the gateway holds back the reply to a request with `since`, and up to a second more. */
+export const STATUS_HOLD_MS = 10_000;
+
 /**
  * A notebook's request to read its kernel's status or change the kernel. An empty request only
  * reads the status, and does not count as use of the kernel.
  */
 export interface NotebookControlRequest {
+  /** the `version` of an earlier reply: the gateway replies once the status differs from that */
+  since?: string;
   /** sets the number of GPUs for the notebook's cells, like the `%gpus` magic */
   gpus?: number;
   /**
@@ -83,7 +88,7 @@ export interface CellOutputs {
 
 /** The gateway's reply to a `NotebookControlRequest`: the kernel's status, or an error. */
 export type NotebookControlReply =
-  | ({ status: 'ok'; cells?: RecentCell[]; fork?: ForkAnswer } & NotebookStatus)
+  | ({ status: 'ok'; version?: string; cells?: RecentCell[]; fork?: ForkAnswer } & NotebookStatus)
   | { status: 'error'; ename: string; evalue: string; traceback: string[] };
 
 export interface ProcessCrash {

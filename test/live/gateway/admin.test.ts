@@ -59,6 +59,25 @@ test('status: a stuck process holds its GPUs', async () => {
   assert.match(statusText(admin.status(BOSS), true), /holds 1 GPU +\w+\n.*stuck on 1, 900 MB/s);
 });
 
+test("the usage of each user is hers alone, and takes no pass over others' kernels", async () => {
+  const open = await create(kit);
+  const closed = await create(kit);
+  const client = new Client('s').attach(kit.controlPlane, closed);
+  await client.reply(client.run('set x'));
+  await kit.controlPlane.kernels.remove(closed);
+  const { table } = kit.controlPlane;
+  Object.assign(table.get(closed)!.report, { stateBytes: 5e6, historyBytes: 0 });
+  const all = table[Symbol.iterator];
+  table[Symbol.iterator] = () => assert.unreachable('a pass over all kernels') as never;
+  const [own, other] = admin.usageOfEach([USER.id, 'bob']);
+  table[Symbol.iterator] = all;
+  assert.equal([own!.kernels.used, other!.kernels.used], [1, 0]);
+  assert.equal([own!.closedMb, other!.closedMb], [5, 0]);
+  await kit.controlPlane.kernels.remove(open, true);
+  await until(() => table.get(open) === undefined, 'it is deleted');
+  assert.is(admin.usageOf(USER.id).kernels.used, 0);
+});
+
 test('status: hosts, replicas, executor, queue; users see their own kernels', async () => {
   const kernel = await create(kit);
   const client = new Client('s').attach(kit.controlPlane, kernel);

@@ -69,7 +69,7 @@ testWithPart(
       await page.getByRole('slider').waitFor();
 
       line.isBad = true;
-      await page.getByText('The gateway sent an incomplete response').waitFor();
+      await page.getByText('The gateway is not responding').waitFor();
       await page.getByRole('slider').focus();
       await page.keyboard.press('Home');
       await page.getByText('Viewing the past').waitFor();

@@ -53,6 +53,7 @@ export function registeredRoutes(): Map<string, Access> {
     streams: new JournalStreams(unused, HTTP_LIMITS),
     dropBrowsers: unused,
     dropUser: unused,
+    refreshPages: unused,
     checkHost: false,
     whenReady: unused,
   };

@@ -1,21 +1,11 @@
+import { pageConnection, REACH_TEXTS, type Reach } from '../../page-connection.ts';
 import type { Application, LabModules, LabSocketConnection } from '../jupyterlab-types.ts';
 import { HeldTerminalKeys } from './held-terminal-keys.ts';
 
-const CHECK_MS = 5_000;
 const RETRY_MS = 1_000;
 const UNREACHABLE = 'The server is not responding. Keep this page open: it reconnects by itself.';
 const SIGNED_OUT = 'You are signed out, or your token has expired. To save your work, ';
 const SIGNED_IN = 'You are signed in again. Save your work, and then reload this page.';
-
-type Reach = 'ok' | 'unreachable' | 'signed-out';
-
-async function reachOf(base: string): Promise<Reach> {
-  const asked = fetch(`${base}api/me`, { signal: AbortSignal.timeout(CHECK_MS) });
-  const status = (await asked.catch(() => undefined))?.status;
-  // An address that has sent many refused tokens gets 429 in place of 403.
-  if (status === 403 || status === 429) return 'signed-out';
-  return status === 200 ? 'ok' : 'unreachable';
-}
 
 /** The WebSockets of the open notebooks, consoles and terminals. */
 function connectionsOf(app: Application): LabSocketConnection[] {
@@ -50,44 +40,41 @@ export function watchGatewayConnection(lab: LabModules, app: Application, base: 
     href: base,
     target: '_blank',
   });
-  let [reach, wasSignedOut, checkedAt]: [Reach, boolean, number] = ['ok', false, Date.now()];
+  const connection = pageConnection();
+  let shown: Reach = 'ok';
+  let wasSignedOut = false;
   /** the connections that have yet to be renewed since the gateway came back */
   let broken: LabSocketConnection[] = [];
   const show = (...parts: (string | Node)[]): void =>
     document.body.appendChild(banner).replaceChildren(...parts);
-  const keys = new HeldTerminalKeys(() => (reach === 'signed-out' ? keys.drop() : void check()));
-  const check = async (): Promise<void> => {
-    const now = await reachOf(base);
-    const before = reach;
-    [reach, checkedAt] = [now, Date.now()];
-    wasSignedOut ||= now === 'signed-out';
-    if (now === 'signed-out') keys.drop();
-    if (now === before) return;
-    if (now === 'unreachable') show(UNREACHABLE);
-    else if (now === 'signed-out') show(SIGNED_OUT, link);
+  const keys = new HeldTerminalKeys(() =>
+    shown === 'signed-out' ? keys.drop() : void connection.checkReach(),
+  );
+  connection.reach.subscribe((reach) => {
+    if (reach === shown) return;
+    shown = reach;
+    wasSignedOut ||= reach === 'signed-out';
+    if (reach === 'signed-out') keys.drop();
+    if (reach === 'unreachable') show(UNREACHABLE);
+    else if (reach === 'signed-out') show(SIGNED_OUT, link);
     else if (wasSignedOut) show(SIGNED_IN);
     else {
-      banner.remove();
-      broken = connectionsOf(app);
+      if (reach === 'ok') banner.remove();
+      else show(REACH_TEXTS[reach]);
+      broken = reconnectIdle(connectionsOf(app));
     }
-  };
+  });
   // JupyterLab reports a lost login as a dead kernel.
-  const dismissFalseAlarm = (_: unknown, status: unknown): void => {
-    if (status === 'dead') void check().then(() => reach === 'signed-out' && lab.Dialog.flush());
+  const dismissFalseAlarm = async (_: unknown, status: unknown): Promise<void> => {
+    if (status === 'dead' && (await connection.checkReach()) === 'signed-out') lab.Dialog.flush();
   };
   app.docRegistry.addWidgetExtension('Notebook', {
     createNew: ({ sessionContext }) => void sessionContext.statusChanged.connect(dismissFalseAlarm),
   });
-  const poll = (): void => {
+  setInterval(() => {
     for (const { content } of app.shell.widgets('main'))
       if (content?.session?.send) keys.guard(content.session);
-    const isBroken = connectionsOf(app).some((each) => each.connectionStatus === 'connecting');
-    const isDue = !document.hidden && Date.now() - checkedAt >= CHECK_MS;
-    const checking = isDue || isBroken || reach === 'unreachable' ? check() : Promise.resolve();
-    void checking.finally(() => {
-      broken = reconnectIdle(broken);
-      setTimeout(poll, RETRY_MS);
-    });
-  };
-  poll();
+    if (shown === 'signed-out') keys.drop();
+    broken = reconnectIdle(broken);
+  }, RETRY_MS);
 }

@@ -14,10 +14,10 @@ export function addJobsPanel(
   const opened = signal('');
   panel.id = 'nbos-jobs';
   panel.title.label = panel.title.caption = 'Jobs';
-  render(
-    <JobList base={base} user={user} opened={opened} isShown={() => panel.isVisible} />,
-    panel.node,
-  );
+  // The list watches the jobs, so it exists only while the panel is open.
+  const renderIfOpen = (): void =>
+    render(panel.isVisible && <JobList base={base} user={user} opened={opened} />, panel.node);
+  new ResizeObserver(renderIfOpen).observe(panel.node);
   app.shell.add(panel, 'right');
   return (id) => {
     opened.value = id;

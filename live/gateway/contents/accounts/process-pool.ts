@@ -29,6 +29,8 @@ interface Served {
   socket: Promise<Socket>;
   /** callbacks for the results of pending calls, by call id */
   waiting: Map<number, (outcome: AccountProcessReply) => void>;
+  /** how many of the pending calls only wait for a file to change, and so may be cut off */
+  watches: number;
   idle?: NodeJS.Timeout;
 }
 
@@ -99,6 +101,8 @@ export class AccountFileProcessPool {
     this.#served.delete(key);
     this.#served.set(key, served);
     clearTimeout(served.idle);
+    const isWatch = call.name === 'nextStamp';
+    if (isWatch) served.watches++;
     const id = ++this.#ids;
     const outcome = new Promise<AccountProcessReply>((resolve) => served.waiting.set(id, resolve));
     const answered = served.socket.then((socket) => {
@@ -116,6 +120,7 @@ export class AccountFileProcessPool {
       throw new HttpError(refusal.status, refusal.message);
     } finally {
       served.waiting.delete(id);
+      if (isWatch) served.watches--;
       if (served.waiting.size === 0)
         served.idle = setTimeout(() => this.#end(key, served), accountIdleMs).unref();
     }
@@ -124,7 +129,7 @@ export class AccountFileProcessPool {
   #start(key: string, account: UnixAccount): Served {
     if (!this.#broker.connected) throw unavailableError(NO_BROKER);
     if (this.#served.size >= this.#limits.accountProcesses) {
-      const idle = [...this.#served].find(([, { waiting }]) => waiting.size === 0);
+      const idle = [...this.#served].find(([, { waiting, watches }]) => waiting.size === watches);
       if (idle === undefined)
         throw unavailableError('Too many users work on files (accountProcesses)');
       this.#end(...idle);
@@ -139,7 +144,7 @@ export class AccountFileProcessPool {
       );
       return socket.on('error', () => {}).on('close', () => this.#end(key, served));
     });
-    const served: Served = { socket, waiting: new Map() };
+    const served: Served = { socket, waiting: new Map(), watches: 0 };
     return served;
   }
 

@@ -2,20 +2,20 @@ import { clusterUsage, sumMb } from '../../../../core/gpus/usage.ts';
 import type { NotebookState } from '../../../../core/status/notebook-state.ts';
 import {
   addNamesToUsage,
+  type GpuHolderNames,
   type GpuWithNamedHolders,
   type NamedClusterGpuUsage,
   type NamedGpuHolder,
 } from '../../../protocol/api/gpu-usage.ts';
 import type { HostGpuMemoryReport } from '../../../protocol/wire/gpu-memory.ts';
-import type { User } from '../../users/known-users.ts';
 import type { PickDependencies } from '../dependencies.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { HostRegistry } from './host-registry.ts';
 
-/** Who is on the GPUs now. Only administrators get the names of other users' work and programs. */
+/** Who is on the GPUs now. Only administrators get the names of work and programs. */
 export function currentGpuUsage(
   { loop, table, hosts }: PickDependencies<'loop' | 'table'> & { hosts: HostRegistry },
-  viewer: User,
+  isForAdmin: boolean,
   states: ReadonlyMap<LiveKernel, NotebookState> = new Map(),
 ): NamedClusterGpuUsage {
   const bySession = new Map(Array.from(states, ([{ session }, state]) => [session, state]));
@@ -25,15 +25,17 @@ export function currentGpuUsage(
       host: (number) => hosts.byNumber(number)?.id ?? `host ${number}`,
       session: (session) => {
         const kernel = table.bySession(session);
-        if (kernel === undefined || !(viewer.admin || kernel.meta.userId === viewer.id))
-          return undefined;
-        return { kernel: kernel.id, user: kernel.meta.userId, name: kernel.meta.path };
+        return kernel && (isForAdmin ? holderNamesOf(kernel) : { session });
       },
     },
     bySession,
   );
-  const gpus = usage.gpus.map((gpu) => withReport(gpu, hosts.get(gpu.host)?.gpuReport, viewer));
+  const gpus = usage.gpus.map((gpu) => withReport(gpu, hosts.get(gpu.host)?.gpuReport, isForAdmin));
   return { ...usage, gpus };
+}
+
+export function holderNamesOf({ id, meta }: LiveKernel): GpuHolderNames {
+  return { kernel: id, user: meta.userId, name: meta.path };
 }
 
 /**
@@ -43,14 +45,14 @@ export function currentGpuUsage(
 function withReport(
   gpu: GpuWithNamedHolders,
   report: HostGpuMemoryReport | undefined,
-  viewer: User,
+  isForAdmin: boolean,
 ): GpuWithNamedHolders {
   const use = report?.gpus[gpu.gpu];
   if (report === undefined || report.isStale || use === undefined) return gpu;
   const kernels = gpu.holders.filter(({ state }) => state !== 'outside');
   if (kernels.length === 1 && kernels[0]!.memoryMb === 0)
     kernels[0] = { ...kernels[0]!, memoryMb: use.runningMb + use.idleMb };
-  const listed = (viewer.admin && report.outsiders?.[gpu.gpu]) || [];
+  const listed = (isForAdmin && report.outsiders?.[gpu.gpu]) || [];
   const outside = listed.map(
     ({ mb, ...names }): NamedGpuHolder => ({ ...names, state: 'outside', memoryMb: mb }),
   );

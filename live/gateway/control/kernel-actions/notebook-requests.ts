@@ -1,3 +1,4 @@
+import { hash } from 'node:crypto';
 import { z } from 'zod';
 import { NbosError } from '../../../../core/errors.ts';
 import { countOwnStuckGpus } from '../../../../core/gpus/stuck-gpus.ts';
@@ -41,6 +42,7 @@ import { whyNotHibernate } from '../kernels/lifecycle/hibernation-checks.ts';
 import { shutdownStateOf } from '../kernels/reopen-closed-kernels.ts';
 import type { AttachedClient } from '../kernels/service-interface.ts';
 import type { QuotaEnforcer } from '../quotas.ts';
+import { HeldStatusRequests } from './held-status-requests.ts';
 
 export interface NotebookRequestHandlerOptions
   extends PickDependencies<'loop' | 'links' | 'log' | 'notifyLifecycle'> {
@@ -61,6 +63,7 @@ export const FORK_REQUEST_SCHEMA = z.strictObject({
 });
 
 const REQUEST = z.object({
+  since: z.string().max(64).optional(),
   gpus: z.number().min(0).max(1024).optional(),
   gpuType: GPU_TYPE_SCHEMA.optional(),
   hibernate: z.literal([true, 'force']).optional(),
@@ -99,6 +102,7 @@ export class NotebookRequestHandler {
   /** by kernel: the message header of the latest unanswered `nbos.status()` call */
   readonly #asked = new Map<LiveKernel, Uint8Array>();
   readonly #hibernating = new Set<LiveKernel>();
+  readonly #held = new HeldStatusRequests();
 
   constructor(options: NotebookRequestHandlerOptions) {
     this.#options = options;
@@ -115,14 +119,23 @@ export class NotebookRequestHandler {
     { header, content }: JupyterMessage,
   ): void {
     const { client } = link;
+    const status = (): NotebookStatus => this.#status(kernel, client.page ?? '');
+    const untilNews = async (request: Request): Promise<Request> => {
+      const { since } = request;
+      const hasNews = (): boolean =>
+        !link.open || kernel.isDeletedOrHandedOver || versionOf(status()) !== since;
+      if (since !== undefined) await this.#held.hold(kernel.id, hasNews);
+      return request;
+    };
     const answered = this.#perform(kernel, content, client.user)
+      .then(untilNews)
       .then(
         async (request): Promise<NotebookControlReply> => ({
           status: 'ok',
           ...(request.fork && {
             fork: await this.#options.fork(kernel, client.user, request.fork),
           }),
-          ...this.#status(kernel, client.page ?? ''),
+          ...withVersion(status()),
           ...reattach(kernel, link, header, request, this.#options),
         }),
       )
@@ -279,6 +292,16 @@ export class NotebookRequestHandler {
     };
     return { each, asked, held, most, canChange, ...choice, ...onDemand, ...whole, ...shared };
   }
+}
+
+/** GPU-hours grow all the time, so they count only as exactly as the toolbar shows them. */
+function versionOf({ hours: { used, left }, ...status }: NotebookStatus): string {
+  const hours = [used.toFixed(2), left?.toFixed(2), left === 0];
+  return hash('sha256', JSON.stringify([status, hours]), 'base64url');
+}
+
+function withVersion(status: NotebookStatus): NotebookStatus & { version: string } {
+  return { ...status, version: versionOf(status) };
 }
 
 /** Handles the parts of a request by which a reloaded page gets its cells back. */

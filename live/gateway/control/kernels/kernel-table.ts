@@ -4,10 +4,11 @@ import type { LiveKernel } from './kernel.ts';
 
 const REMOVED_KEPT = 100_000;
 
-/** All kernels, indexed by id and by the scheduler's session number. */
+/** All kernels, indexed by id, by user and by the scheduler's session number. */
 export class KernelTable {
   readonly #byId = new Map<string, LiveKernel>();
   readonly #bySession = new Map<number, LiveKernel>();
+  readonly #byUser = new Map<string, Set<LiveKernel>>();
   /** the kernel that each of the scheduler's containers was given to last */
   readonly owners = new Map<number, LiveKernel>();
   #nextSession = 0;
@@ -26,14 +27,24 @@ export class KernelTable {
   add(kernel: LiveKernel): void {
     const userId = this.#ownerOf(kernel.meta.userId);
     if (userId !== kernel.meta.userId) kernel.mutable.life.meta = { ...kernel.meta, userId };
+    const replaced = this.#byId.get(kernel.id);
+    if (replaced !== undefined) this.#removeFromUser(replaced);
+    this.#byUser.set(userId, (this.#byUser.get(userId) ?? new Set()).add(kernel));
     this.#byId.set(kernel.id, kernel);
     this.#bySession.set(kernel.session, kernel);
   }
 
   /** Forgets a kernel without marking it removed, so a host's report can bring it back. */
   drop(kernel: LiveKernel): void {
+    this.#removeFromUser(this.#byId.get(kernel.id) ?? kernel);
     this.#byId.delete(kernel.id);
     this.#bySession.delete(kernel.session);
+  }
+
+  #removeFromUser(kernel: LiveKernel): void {
+    const own = this.#byUser.get(kernel.meta.userId);
+    own?.delete(kernel);
+    if (own?.size === 0) this.#byUser.delete(kernel.meta.userId);
   }
 
   delete(kernel: LiveKernel): void {
@@ -67,6 +78,11 @@ export class KernelTable {
 
   get(id: string): LiveKernel | undefined {
     return this.#byId.get(id);
+  }
+
+  /** A user's kernels, including those that are shut down and retained. */
+  ofUser(user: string): LiveKernel[] {
+    return [...(this.#byUser.get(user) ?? [])];
   }
 
   bySession(session: number): LiveKernel | undefined {

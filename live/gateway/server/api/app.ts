@@ -104,6 +104,8 @@ export interface HttpAppDependencies extends ContentsDependencies {
   dropUser: (user: string) => void;
   /** closes the connections of a user's browsers */
   dropBrowsers: (user: string) => void;
+  /** makes a user's pages show what she has just changed */
+  refreshPages: (user: string) => void;
   /** URL prefix of the gateway; '' or omitted for none */
   basePath?: string;
   /** accept only loopback names in the Host header */
@@ -153,7 +155,7 @@ export function authenticatedRoutes(parts: HttpAppDependencies): Route[] {
   const tools =
     parts.jobs && parts.lab && new PythonToolRunner(parts.jobs, parts.lab, parts.limits);
   return [
-    ...dashboardRoutes(parts.lab),
+    ...dashboardRoutes(() => (parts.lab?.isServed ? 'lab' : 'live')),
     ...(tools
       ? [...exportRoutes(tools, parts.files), ...nbgitpullerRoutes(tools, parts.files)]
       : []),
@@ -256,7 +258,10 @@ function guard(app: App, parts: HttpAppDependencies): void {
     const share = parts.receiving.shareOf(admitted.user.id);
     context.set('share', share);
     if (!admitted.isInAddress || !isBrowserNavigation(incoming))
-      return next().finally(() => share.release());
+      return next().finally(() => {
+        share.release();
+        if (context.req.method !== 'GET') parts.refreshPages(admitted.user.id);
+      });
     if (admission.changesUser(incoming, admitted))
       return signOutPage(
         context,

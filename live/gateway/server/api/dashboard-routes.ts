@@ -17,21 +17,24 @@ const TYPES = {
  */
 const POLICY = "default-src 'self'; img-src 'self' data:; frame-ancestors 'none'";
 
+/** What the dashboard shows: a live system with JupyterLab or without, or a finished run. */
+type DashboardKind = 'lab' | 'live' | 'finished';
+
 /** With a `key`, all of the page's requests carry it, because their addresses are relative. */
-const pageText = (key: string | undefined, hasLab: boolean): string => `<!doctype html>
+const pageText = (key: string | undefined, kind: DashboardKind): string => `<!doctype html>
 <html lang="en">
 <meta charset="utf-8">
 <meta name="viewport" content="width=device-width">
 <title>NotebookOS</title>${key ? `\n<base href="t/${key}/">` : ''}
 <link rel="stylesheet" href="web/page.css">
-<div id="page"${hasLab ? ' data-lab' : ''}></div>
+<div id="page" data-${kind}></div>
 <script type="module" src="web/page.js"></script>
 <noscript>This page needs JavaScript. "nbos status" shows the same in a terminal.</noscript>
 </html>
 `;
 
 /** Serves the dashboard to browsers, and connection instructions to other clients. */
-export function dashboardRoutes(lab?: { isServed: boolean }): Route[] {
+export function dashboardRoutes(kindOf: () => DashboardKind): Route[] {
   const files = Object.entries(TYPES).map(
     ([name, type]): Route => ({
       method: 'GET',
@@ -54,7 +57,7 @@ export function dashboardRoutes(lab?: { isServed: boolean }): Route[] {
       // A notebook's script must not read the key from a window that it opens, or from the cache.
       context.header('cross-origin-opener-policy', 'same-origin');
       context.header('cache-control', 'no-store');
-      return context.html(pageText(context.get('dashboardKey'), lab?.isServed === true));
+      return context.html(pageText(context.get('dashboardKey'), kindOf()));
     },
   };
   // Browsers request the icon on their own.

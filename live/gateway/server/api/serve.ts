@@ -31,6 +31,8 @@ import { jupytextConverter } from '../extensions/text-notebooks.ts';
 import { LabNonKernelSockets } from '../lab/non-kernel-sockets.ts';
 import type { OpenIdSettings } from '../openid/client.ts';
 import { OpenIdSignIn } from '../openid/sign-in.ts';
+import { PageUpdates } from '../page-updates/page-updates.ts';
+import { viewNamed } from '../page-updates/views.ts';
 import { KernelChannelsEndpoint } from '../websocket/upgrade.ts';
 import { type HttpAppDependencies, httpApp } from './app.ts';
 import { JournalStreams } from './journal-streams.ts';
@@ -164,11 +166,20 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
     newServer: (listener) => newServer(options, limits, listener),
   });
   const extensionProxy = extensions && new ExtensionProxy(extensions, apps);
-  const channels = new KernelChannelsEndpoint({ ...shared, publicUrl, labSockets, extensionProxy });
+  const sources = { ...options, files };
+  const pageUpdates = new PageUpdates((name) => viewNamed(name, sources), limits.pingMs, log);
+  const channels = new KernelChannelsEndpoint({
+    ...shared,
+    publicUrl,
+    pageUpdates,
+    labSockets,
+    extensionProxy,
+  });
   const streams = new JournalStreams(() => admin.parts, limits);
   const dropBrowsers = (user: string): void => {
     channels.connections.dropBrowsers(user);
     streams.drop(user);
+    pageUpdates.dropUser(user);
     labSockets?.dropUser(user);
     apps.dropUser(user);
   };
@@ -190,6 +201,7 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
     signIn: settings && new OpenIdSignIn({ settings, users, accounts, admission, limits }),
     dropUser,
     dropBrowsers,
+    refreshPages: (user) => pageUpdates.refresh(user),
   });
   const listener = getRequestListener(app.fetch, { overrideGlobalObjects: false });
   const server = newServer(options, limits, (request, response) => {
@@ -223,7 +235,7 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
   const accountTimer =
     accounts &&
     repeated(limits.accountCheckMs, log, async () => {
-      const connected = [channels.connections, streams, labSockets, apps];
+      const connected = [channels.connections, streams, pageUpdates, labSockets, apps];
       for (const user of new Set(connected.flatMap((each) => each?.users() ?? [])))
         await accounts.refuseDisabled(user).catch((error: Error) => {
           log.warn({ user }, `connections are closed: ${error.message}`);

@@ -5,6 +5,7 @@ import type { AdminService } from '../../admin.ts';
 import type { HttpLimits } from '../../http/limits.ts';
 import { readJsonBody } from '../../http/request-bodies.ts';
 import type { Route } from '../../http/responses.ts';
+import { monthlyUsageSeenBy, usersSeenBy } from '../../usage-queries.ts';
 import type { UserTokenStore } from '../../users/user-tokens.ts';
 
 const MAX = z.number().min(0).max(1e9).nullable().exactOptional();
@@ -13,17 +14,6 @@ export const CHANGE_QUOTA_BODY = z.strictObject({
   weight: z.number().min(0.001).max(1e6).nullable().exactOptional(),
   priority: z.number().min(-1e6).max(1e6).nullable().exactOptional(),
 });
-
-const DATE = /^\d{4}(-\d\d){0,2}$/;
-
-/** @throws NbosError request-invalid unless `text` is a valid year, month or day */
-function checkedDate(name: string, text: string): string {
-  if (DATE.test(text) && new Date(text).toJSON()?.startsWith(text)) return text;
-  throw new NbosError(
-    'request-invalid',
-    `${name}: expected a date such as 2026-11-23, 2026-11 or 2026, found "${text.slice(0, 40)}"`,
-  );
-}
 
 /** /nbos/users, /nbos/closed and /nbos/usage: quotas, current usage and usage history. */
 export function usageRoutes(parts: {
@@ -36,13 +26,7 @@ export function usageRoutes(parts: {
     {
       method: 'GET',
       path: '/nbos/users',
-      handle: (context) => {
-        const asker = context.get('user');
-        const all = asker.admin ? users.list().map(({ name }) => name) : [asker.id];
-        // A removed user is listed as long as variables remain.
-        all.push(...admin.closedNotebooks(asker).map(({ user }) => user));
-        return context.json(admin.usageOfEach([...new Set(all)]));
-      },
+      handle: (context) => context.json(usersSeenBy(context.get('user'), parts)),
     },
     {
       method: 'GET',
@@ -70,15 +54,8 @@ export function usageRoutes(parts: {
     {
       method: 'GET',
       path: '/nbos/usage',
-      handle: (context) => {
-        const from = checkedDate('from', context.req.query('from') ?? '1970');
-        const to = checkedDate('to', context.req.query('to') ?? '9999');
-        if (from.slice(0, to.length) > to)
-          throw new NbosError('request-invalid', `from (${from}) is after to (${to})`);
-        const asker = context.get('user');
-        const rows = admin.usageBetween(from, to);
-        return context.json(rows.filter(({ user }) => asker.admin || user === asker.id));
-      },
+      handle: (context) =>
+        context.json(monthlyUsageSeenBy(context.get('user'), admin, context.req.query())),
     },
     {
       method: 'PUT',

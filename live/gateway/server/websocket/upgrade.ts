@@ -19,6 +19,7 @@ import {
 import { isHostHeaderAllowed, redactUrl, routingPath } from '../../http/secret-in-url-path.ts';
 import type { ExtensionProxy } from '../extensions/proxy.ts';
 import type { LabNonKernelSockets } from '../lab/non-kernel-sockets.ts';
+import type { PageUpdates } from '../page-updates/page-updates.ts';
 import { ClientWebSocket } from './connection.ts';
 import { ClientWebSocketRegistry } from './connection-registry.ts';
 import { framingFor } from './framing.ts';
@@ -37,6 +38,7 @@ export interface KernelChannelsDependencies {
   metrics: HttpMetrics;
   log: Logger;
   checkHost: boolean;
+  pageUpdates: PageUpdates;
   labSockets?: LabNonKernelSockets | undefined;
   extensionProxy?: ExtensionProxy | undefined;
   /** the gateway's public URL, if the operator has set it */
@@ -100,6 +102,7 @@ export class KernelChannelsEndpoint {
   /** Closes all connections, with a code that makes clients reconnect. */
   async close(withinMs: number): Promise<void> {
     this.#closing = true;
+    this.#parts.pageUpdates.close();
     this.#parts.labSockets?.close();
     await this.connections.closeAll(withinMs);
   }
@@ -117,6 +120,7 @@ export class KernelChannelsEndpoint {
     const pass = await admission.admit(request, url);
     if (this.#closing) throw unavailableError('The gateway restarts');
     const path = routingPath(url.pathname);
+    if (this.#parts.pageUpdates.take(path, pass, request, socket, head)) return undefined;
     if (this.#parts.labSockets?.take(path, pass, request, socket, head)) return undefined;
     if (await extensionProxy?.takes(path))
       return void extensionProxy!.upgrade(pass, request, socket as Socket, head);

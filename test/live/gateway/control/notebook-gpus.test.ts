@@ -7,6 +7,7 @@ import type { NotebookStatus } from '../../../../live/protocol/api/notebook-stat
 import {
   NOTEBOOK_REPLY_MSG_TYPE,
   NOTEBOOK_REQUEST_MSG_TYPE,
+  STATUS_HOLD_MS,
 } from '../../../../live/protocol/api/notebook-status.ts';
 import { virtualSuite } from '../../../support/virtual-time.ts';
 import {
@@ -41,7 +42,7 @@ async function ask(client: Client, request: object = {}) {
     client.ask(NOTEBOOK_REQUEST_MSG_TYPE, request, {}, 'control'),
     NOTEBOOK_REPLY_MSG_TYPE,
   );
-  return reply as unknown as NotebookStatus & { status: string; evalue?: string };
+  return reply as unknown as NotebookStatus & { status: string; version: string; evalue?: string };
 }
 
 async function statuses(client: Client, codes: readonly string[], gapMs = 0): Promise<unknown[]> {
@@ -58,6 +59,26 @@ function submittedGpus(): number[] {
     .flatMap((request) => (request.t === 'propose' ? request.entries : []))
     .flatMap((entry) => (entry.type === 'submit' ? [entry.need.gpuMillis / 1000] : []));
 }
+
+test('a request with `since` is answered when the status changes, or after the hold', async () => {
+  const { client } = await notebook({ hosts: 4 });
+  await statuses(client, ['print 1']);
+  await pause(STATUS_HOLD_MS);
+  const { version: since } = await ask(client);
+  let answers = 0;
+  const unchanged = ask(client, { since }).finally(() => answers++);
+  await pause(STATUS_HOLD_MS / 2);
+  assert.is(answers, 0);
+  await pause(STATUS_HOLD_MS);
+  assert.is((await unchanged).version, since);
+
+  const changed = ask(client, { since }).finally(() => answers++);
+  await pause(100);
+  client.run('hang');
+  await pause(STATUS_HOLD_MS / 2);
+  assert.is(answers, 2);
+  assert.is((await changed).state, 'running');
+});
 
 test('%gpus holds for cells that are already queued, after a restart, and for the next gateway', async () => {
   const { id, client } = await notebook({});

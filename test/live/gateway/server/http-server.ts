@@ -180,6 +180,14 @@ export class FakeAdmin implements AdminService {
     return { gateway, hosts: [], kernels: [], states: {} };
   }
 
+  clusterStatus() {
+    return { ...this.status(), gpuUsage: { gpus: [], parked: [], waiting: [] } };
+  }
+
+  userStatus(user: User) {
+    return { user, kernels: [], states: {}, holderNames: {} };
+  }
+
   async migrate(): Promise<never> {
     throw new NbosError('migrate-refused', 'there are as many hosts as replicas', 'Add a host.');
   }

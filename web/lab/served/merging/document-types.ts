@@ -41,6 +41,7 @@ export interface DocumentContext {
   readonly path: string;
   readonly model: NotebookModel;
   readonly contentsModel: { hash?: string; last_modified?: string } | null;
+  readonly pathChanged: Signal;
   readonly disposed: Signal;
 }
 

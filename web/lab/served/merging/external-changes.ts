@@ -2,11 +2,10 @@ import type { ContentsNotebook } from '../../../../live/protocol/notebook/model.
 import type { Application, LabModules, NotebookPanel } from '../../jupyterlab-types.ts';
 import { CellHistoryGuard } from './cell-history.ts';
 import type { DocumentContext, FileModel, LabContentsService } from './document-types.ts';
+import { OpenFileWatch } from './file-watch.ts';
 import { NotebookFileSync } from './notebook-file-sync.ts';
 import { RemovedCellsNotifier } from './removed-cells.ts';
 import { showMerge } from './show-merge.ts';
-
-const POLL_MS = 600;
 
 /**
  * Merges what others write to a notebook's file into its open tab. JupyterLab has no hook for
@@ -58,22 +57,17 @@ export function mergeExternalChanges(lab: LabModules, app: Application): void {
       },
       beforeSave: (deletedIds) => removedCells.tellOtherTabs(deletedIds),
     });
+    const isVisible = (): boolean => !document.hidden && panels().some((each) => each.isVisible);
+    const watch = new OpenFileWatch(context, isVisible, () => file.mergeChanges());
     const fromJSON = model.fromJSON.bind(model);
     model.fromJSON = (content) => {
       fromJSON(content);
       history.reset();
       if (loaded.has(content)) file.setBase(loaded.get(content)!);
+      watch.restart();
     };
     followed.set(context, file);
     context.disposed.connect(() => followed.delete(context));
-    const poll = async (): Promise<void> => {
-      if (!followed.has(context)) return;
-      // A banner reports a lost connection, and the next save any other failure.
-      if (!document.hidden && panels().some(({ isVisible }) => isVisible))
-        await file.poll().catch(console.warn);
-      setTimeout(poll, POLL_MS);
-    };
-    void poll();
   };
   app.docRegistry.addWidgetExtension('Notebook', {
     createNew: ({ context }) => {

@@ -43,8 +43,6 @@ export class NotebookFileSync {
   readonly #queue = pLimit(1);
   /** the version of the file whose changes the page has; undefined until the page has loaded it */
   #base: { outline: NotebookFingerprints; hash: string | undefined } | undefined;
-  /** the file's time and size when it was last examined */
-  #stamp = '';
   /** whether JupyterLab has asked the user what to do with a file that cannot be merged */
   #mayOverwrite = false;
 
@@ -66,16 +64,10 @@ export class NotebookFileSync {
     this.#base = { outline: fingerprintNotebook(content, digest), hash };
   }
 
-  /** Merges the file's changes into the page, if its time or size has changed. */
-  poll(): Promise<void> {
+  /** Merges the file's changes into the page, if it has any. */
+  mergeChanges(): Promise<void> {
     return this.#queue(async () => {
-      if (this.#base === undefined) return;
-      const { last_modified, size } = await this.#contents.get(this.context.path, {
-        content: false,
-      });
-      const stamp = `${last_modified} ${size}`;
-      if (stamp !== this.#stamp) await this.#check();
-      this.#stamp = stamp;
+      if (this.#base !== undefined) await this.#check();
     });
   }
 
