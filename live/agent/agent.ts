@@ -452,7 +452,7 @@ class RunningAgent implements Agent {
     const { timeLimitMs, withoutGatewayMs } = this.#limits;
     const silentMs = now() - Math.max(this.#watchesFrom, this.#link?.heardAt ?? 0);
     if (withoutGatewayMs > 0 && silentMs > withoutGatewayMs) this.#options.onAbandoned?.();
-    const positions = this.#replicas?.positions() ?? [];
+    const positions = this.#replicas?.positions(this.#ticker?.isQuiet === true) ?? [];
     const memory = this.#vitals?.nextMemory();
     const unheard = this.#peers?.unheard() ?? [];
     this.#link?.notify({

@@ -213,6 +213,8 @@ export interface ReplicaHandle {
   unnamedBytes(): number;
   report(): KernelReport;
   position(): ReplicaHeartbeat;
+  /** Whether the process has GPU memory, also parked, or waits for a GPU between cells. */
+  readonly usesGpus: boolean;
   fault(fault: AgentFault): void;
   /**
    * Ends the replica. 'leave' keeps its log and files, as on agent shutdown; 'purge' deletes them.

@@ -8,6 +8,9 @@ export interface TickerDependencies {
   isBusy(): boolean;
 }
 
+/** How long a host must have had no work to count as quiet. */
+const QUIET_AFTER_MS = 2_000;
+
 /**
  * Ticks every `tickMs` while the host has work, and otherwise once per heartbeat, for which the
  * process wakes anyway. Distant deadlines therefore need no timer of their own, and work that
@@ -17,10 +20,16 @@ export class Ticker {
   readonly #deps: TickerDependencies;
   #timer: NodeJS.Timeout | undefined;
   #waitsSince = performance.now();
+  #idleSince = performance.now();
   #isStopped = false;
 
   constructor(deps: TickerDependencies) {
     this.#deps = deps;
+  }
+
+  /** Whether the host has had neither work nor a call of `wake` for a while. */
+  get isQuiet(): boolean {
+    return this.#timer === undefined && performance.now() - this.#idleSince >= QUIET_AFTER_MS;
   }
 
   /** Call on each event that may have given the host work. */
@@ -53,9 +62,10 @@ export class Ticker {
     const wasBusy = this.#timer !== undefined && this.#deps.isBusy();
     this.#deps.tick(lateMs);
     if (wasBusy || this.#deps.isBusy()) this.wake();
-    else {
+    else if (this.#timer !== undefined) {
       clearInterval(this.#timer);
       this.#timer = undefined;
+      this.#idleSince = now;
     }
   }
 }

@@ -3,12 +3,11 @@ import { NotebookClient } from '../system/e2e/notebook-client.ts';
 import { System } from '../system/e2e/system.ts';
 import { type BenchResult, costRatio } from './bench.ts';
 import { hasModule, PYTHON, StockServer } from './live-peers.ts';
-import { ownCpuMs, untilQuiet } from './process-tree.ts';
+import { percentOfCore, untilQuiet } from './process-tree.ts';
 
 const NOTEBOOKS = 20;
 /** Hosts stay busy for ten seconds after a cell, and V8 then shrinks its heap. */
 const SETTLE_MS = 30_000;
-const MEASURE_MS = 30_000;
 
 /** CPU use of gateway and agents with open, idle notebooks on real kernels, beside a stock server. */
 export async function run(): Promise<BenchResult[] | string> {
@@ -38,10 +37,4 @@ export async function run(): Promise<BenchResult[] | string> {
     stock.stop();
     await system?.stop();
   }
-}
-
-async function percentOfCore(pid: number): Promise<number> {
-  const before = ownCpuMs(pid);
-  await sleep(MEASURE_MS);
-  return (100 * (ownCpuMs(pid) - before)) / MEASURE_MS;
 }

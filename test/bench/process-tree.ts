@@ -3,6 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 /** Linux counts CPU time in ticks of this length. */
 const TICK_MS = 10;
+const MEASURE_MS = 30_000;
 
 /** Of a process and its children: each page divided by how many processes share it. */
 export function proportionalMb(pid: number): number {
@@ -35,6 +36,14 @@ export function ownCpuMs(pid: number): number {
   const nsOf = (task: string): number =>
     Number.parseInt(readFileSync(`/proc/${pid}/task/${task}/schedstat`, 'utf8'), 10);
   return readdirSync(`/proc/${pid}/task`).reduce((sum, task) => sum + nsOf(task) / 1e6, 0);
+}
+
+/** The CPU time of one process in the next half minute, in percent of a core. */
+export async function percentOfCore(pid: number): Promise<number> {
+  const before = ownCpuMs(pid);
+  const from = performance.now();
+  await sleep(MEASURE_MS);
+  return (100 * (ownCpuMs(pid) - before)) / (performance.now() - from);
 }
 
 /** Waits until a process and its descendants have finished starting and importing. */

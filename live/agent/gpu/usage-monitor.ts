@@ -39,7 +39,8 @@ export class GpuUsageMonitor {
   }
 
   memoryOf(kernel: string): { usedMb: number; totalMb: number } | undefined {
-    return this.#parts.gpus.holders().includes(kernel) ? this.#memory.get(kernel) : undefined;
+    const memory = this.#memory.get(kernel);
+    return memory && this.#parts.gpus.holders().includes(kernel) ? memory : undefined;
   }
 
   leaseEnded(kernel: string, ids: readonly number[]): void {

@@ -63,6 +63,8 @@ const LASTING = ['log-corrupt', 'format-version'];
 const isOfDisk = (code: string): boolean => code === 'disk-full' || code === 'file-unwritable';
 /** Every Nth heartbeat reports the status of all replicas. Others report only changed replicas. */
 const FULL_REPORT_EVERY_HEARTBEATS = 20;
+/** How often a quiet host examines the replicas that have nothing on a GPU. */
+const QUIET_EVERY_HEARTBEATS = 4;
 
 /** The replicas on this host, by kernel. Starts and stops of one kernel run one at a time. */
 export class HostReplicas {
@@ -376,11 +378,17 @@ export class HostReplicas {
     if (replied !== undefined && this.#replicas.has(kernel)) this.#replied.set(kernel, replied);
   }
 
-  /** The replica statuses for a heartbeat: those that changed, and periodically all of them. */
-  positions(): ReplicaHeartbeat[] {
-    const whole = this.#heartbeats++ % FULL_REPORT_EVERY_HEARTBEATS === 0;
+  /**
+   * The replica statuses for a heartbeat: those that changed, and periodically all of them. While
+   * the host `isQuiet`, only the status of a process with GPU memory can have urgent news.
+   */
+  positions(isQuiet: boolean): ReplicaHeartbeat[] {
+    const heartbeat = this.#heartbeats++;
+    const whole = heartbeat % FULL_REPORT_EVERY_HEARTBEATS === 0;
+    const examinesAll = !isQuiet || heartbeat % QUIET_EVERY_HEARTBEATS === 0;
     const found: ReplicaHeartbeat[] = [];
     this.each((replica) => {
+      if (!examinesAll && !replica.usesGpus) return;
       const position = replica.position();
       const { member, role, applied, process, pid, store, startFailure } = position;
       const facts = [

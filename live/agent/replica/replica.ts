@@ -802,6 +802,11 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
     return this.#dead || history.bytes === 0 ? 0 : history.bytes - history.namedBytes;
   }
 
+  get usesGpus(): boolean {
+    if (this.#options.devices.kept() !== undefined) return true;
+    return this.#supervisor.betweenCells.position().wantsGpu !== undefined;
+  }
+
   position(): ReplicaHeartbeat {
     const gpuIdleMs = this.#options.devices.idleMs?.() ?? 0;
     const gpuMemory = this.#options.devices.memory?.();

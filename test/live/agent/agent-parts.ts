@@ -52,6 +52,7 @@ export function metaOf(kernel: string): KernelMeta {
 
 /** A replica that writes down what it is told, and keeps its member in the store. */
 export class PaperReplica implements ReplicaHandle {
+  readonly usesGpus = false;
   readonly vacateGpu = async (): Promise<boolean> => false;
   readonly pageOut = async (): Promise<number> => 0;
   suspend = async () => ({ refused: 'busy' as const });

@@ -32,6 +32,15 @@ test('the next heartbeat finds work that woke nobody', async () => {
   assert.equal(ticks, [250, 300, 350, 500]);
 });
 
+test('a host is quiet two seconds after its last work, until it is woken', async () => {
+  const { ticker } = host(10, 340);
+  const seen: boolean[] = [];
+  for (const ms of [2_300, 100]) seen.push(await sleep(ms).then(() => ticker.isQuiet));
+  ticker.wake();
+  seen.push(ticker.isQuiet, await sleep(1_000).then(() => ticker.isQuiet));
+  assert.equal(seen, [false, true, false, false]);
+});
+
 test('periodic work that began at different times shares its wake-ups', async () => {
   const times = new Set<number>();
   const timers: PeriodicTimer[] = [];

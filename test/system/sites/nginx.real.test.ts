@@ -8,6 +8,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { findFreePort } from '../../../live/protocol/wire/free-port.ts';
 import { testWithPart } from '../../support/skip.ts';
+import { WatchingPage } from '../../support/watching-page.ts';
 import { runProgram } from '../clients/python.ts';
 import { missingKernel } from '../e2e/parts.ts';
 import { LONG_HOST_TIMEOUT, NO_POOL, System } from '../e2e/system.ts';
@@ -17,7 +18,7 @@ import { missingNginx, startNginx } from './nginx.ts';
 testWithPart(
   test,
   missingNginx || NO_OPENSSL || missingKernel,
-  "the manual's nginx configuration passes cells, large notebooks and the dashboard's cookie",
+  "the manual's nginx configuration passes cells, large notebooks, cookies and a page's updates",
   async () => {
     const folder = mkdtempSync(join(tmpdir(), 'nbos-nginx-'));
     const workspace = join(folder, 'workspace');
@@ -58,6 +59,13 @@ testWithPart(
       const cookie = String((await ask('GET', `/?token=${system.token}`)).headers['set-cookie']);
       assert.match(cookie, /; Path=\/notebooks/);
       assert.match(cookie, /; Secure/);
+
+      const headers = { cookie: cookie.split(';')[0]!, origin: new URL(url).origin };
+      const browser = { headers, ca: readFileSync(certificate) };
+      const page = await WatchingPage.open(url, browser, ['file:large.bin']);
+      await page.until('file:large.bin', (stamp) => stamp !== '');
+      rmSync(join(workspace, 'large.bin'));
+      await page.until('file:large.bin', (stamp) => stamp === '');
     } finally {
       nginx.kill('SIGKILL');
       assert.equal(await system.stop(), []);
