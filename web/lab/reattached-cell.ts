@@ -104,12 +104,17 @@ export class ReattachedCell {
     else this.#cell.setPrompt(state === 'running' ? '*' : `${model.executionCount ?? ''}`);
   }
 
+  /** Whether `input` is a prompt of this cell that can be shown, and has not been. */
+  lacksPrompt(input: NotebookStatus['input']): boolean {
+    if (input?.msgId !== this.#msgId || !this.isAttached || this.isDisposed) return false;
+    return JSON.stringify(input.header) !== this.#prompted;
+  }
+
   /** Shows a pending `input()` prompt whose input_request was sent before the page was reloaded. */
   prompt(input: NotebookStatus['input']): void {
-    if (input?.msgId !== this.#msgId || !this.isAttached || this.isDisposed) return;
-    const id = JSON.stringify(input.header);
-    if (id !== this.#prompted) this.onStdin({ ...input, channel: 'stdin' });
-    this.#prompted = id;
+    if (!this.lacksPrompt(input)) return;
+    this.#prompted = JSON.stringify(input!.header);
+    this.onStdin({ ...input, channel: 'stdin' });
   }
 
   sendInputReply(content: object, parent: object): void {

@@ -26,6 +26,8 @@ export class CellReattacher {
   #isClosed = false;
   /** All cells with a sequence number below this have finished, as of the latest kernel status. */
   #finished = 0;
+  /** the open prompt, as of the latest kernel status */
+  #input: NotebookStatus['input'];
   /**
    * The notebook save that began last includes the outputs of all cells with a sequence number
    * below this. 0 if some outputs had not been restored yet when that save began.
@@ -42,8 +44,9 @@ export class CellReattacher {
 
   /** Whether `update` has work to do, even if the kernel's status is the same as before. */
   get needsUpdate(): boolean {
-    const isCutOff = [...(this.#followed?.values() ?? [])].some((each) => each.isCutOff);
-    return isCutOff || this.#needsList() || this.#pending().length > 0;
+    const cells = [...(this.#followed?.values() ?? [])];
+    const isBehind = cells.some((each) => each.isCutOff || each.lacksPrompt(this.#input));
+    return isBehind || this.#needsList() || this.#pending().length > 0;
   }
 
   /**
@@ -52,6 +55,7 @@ export class CellReattacher {
    */
   async update({ input, finished = 0 }: NotebookStatus): Promise<void> {
     this.#finished = finished;
+    this.#input = input;
     for (const [msgId, each] of this.#followed ?? []) {
       each.prompt(input);
       if (!each.isCutOff) continue;
