@@ -190,7 +190,7 @@ export class GatewayAdmin {
     const { table, states } = this.#options.controlPlane;
     const waitingJobs = this.#options.waitingJobs?.(user) ?? [];
     const unlistedJobs = waitingJobs.filter((id) => table.get(id) === undefined).length;
-    const seen = this.#kernelsSeenBy(user).map((kernel) => [kernel, states.of(kernel)] as const);
+    const seen = table.seenBy(user).map((kernel) => [kernel, states.of(kernel)] as const);
     const open = seen.filter(([{ isRetained }]) => !isRetained);
     const closing = seen.filter(([{ isRetained }, { is }]) => isRetained && is === 'saving');
     const rowsOf = (rows: typeof seen): KernelStatus[] =>
@@ -205,11 +205,6 @@ export class GatewayAdmin {
       ...(closing.length > 0 && { closing: rowsOf(closing) }),
       holderNames: Object.fromEntries(names),
     };
-  }
-
-  #kernelsSeenBy(user: User): LiveKernel[] {
-    const { table } = this.#options.controlPlane;
-    return user.admin ? [...table] : table.ofUser(user.id);
   }
 
   #withStartCommand(host: HostStatus): HostStatus {
@@ -510,8 +505,9 @@ export class GatewayAdmin {
 
   /** The closed notebooks that `user` may see, the largest first. */
   closedNotebooks(user: User): ClosedNotebook[] {
-    const { limits } = this.#options.controlPlane;
-    return this.#kernelsSeenBy(user)
+    const { table, limits } = this.#options.controlPlane;
+    return table
+      .seenBy(user)
       .filter(({ isRetained }) => isRetained)
       .map(({ id, meta, report }) => ({
         id,

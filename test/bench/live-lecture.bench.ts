@@ -42,9 +42,11 @@ async function work(site: LectureSite, report: Report): Promise<void> {
   try {
     const idle = await settledPercent();
     report(`the gateway with ${STUDENTS} idle notebooks on ${HOSTS} hosts`, idle, '% of a core');
-    for (const student of students) await pages.addHomePage(student);
-    report('with their home pages', await settledPercent(), '% of a core', 10);
-    for (const [at, student] of students.entries()) await pages.addTab(student, at / STUDENTS);
+    await pages.addHomePages(students);
+    const withHomes = await settledPercent();
+    report('with their home pages', withHomes, '% of a core');
+    report('of which the pages have added', withHomes - idle, '% of a core', 10);
+    await pages.addTabs(students);
     report('with their JupyterLab tabs too', await settledPercent(), '% of a core');
     report('its memory', proportionalMb(pid), 'MB');
     const before = ownCpuMs(pid);
@@ -75,15 +77,15 @@ async function restart(site: LectureSite, report: Report): Promise<void> {
   const pages = new OpenPages(system.url);
   try {
     const counts = await Promise.all(
-      students.map(async (student, at) => {
+      students.map(async (student) => {
         const { token, kernel, client } = student;
         const { session } = client;
         student.client = await NotebookClient.open(system.url, token, kernel, { session });
-        await Promise.all([pages.addHomePage(student), pages.addTab(student, at / STUDENTS)]);
         const { reply } = await student.client.run('x = 1', { limitMs: PATIENCE_MS });
         return reply['status'] === 'ok' ? reply['execution_count'] : undefined;
       }),
     );
+    await Promise.all([pages.addHomePages(students), pages.addTabs(students)]);
     report('until each student has her pages and a result', (performance.now() - from) / 1000, 's');
     // Each student has run one cell before the others, and one now.
     const wrong = counts.filter((count) => count !== CELLS_EACH + 2).length;

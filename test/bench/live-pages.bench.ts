@@ -37,14 +37,10 @@ async function measure(site: LectureSite): Promise<BenchResult[]> {
   await sleep(SETTLE_MS);
   const [agent, idle] = await Promise.all([site.agentsPid, gatewayPid].map(percentOfCore));
   const [tabs, peer] = await Promise.all([
-    costOfPages(system.url, gatewayPid, async (pages) => {
-      for (const [at, student] of students.entries()) await pages.addTab(student, at / STUDENTS);
-    }),
+    costOfPages(system.url, gatewayPid, (pages) => pages.addTabs(students)),
     costOfStockTabs(),
   ]);
-  const homes = await costOfPages(system.url, gatewayPid, async (pages) => {
-    for (const student of students) await pages.addHomePage(student);
-  });
+  const homes = await costOfPages(system.url, gatewayPid, (pages) => pages.addHomePages(students));
   for (let at = STUDENTS; at < ALL_USERS; at++) await site.addUser(`u${at}`);
   const headers = { authorization: `token ${system.token}` };
   const people = await costOfPages(system.url, gatewayPid, (pages) => pages.addPeoplePage(headers));

@@ -1,5 +1,6 @@
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
+import pLimit from 'p-limit';
 import { WebSocket } from 'ws';
 import { NOTEBOOK_REQUEST_MSG_TYPE } from '../../live/protocol/api/notebook-status.ts';
 import { WatchingPage } from '../support/watching-page.ts';
@@ -15,6 +16,7 @@ const LAB_POLLS = [
   ['api/me', 61_000],
 ] as const;
 const TOOLBAR_RENEW_MS = 1_000;
+const AT_ONCE = 50;
 
 type Headers = Record<string, string>;
 
@@ -28,11 +30,6 @@ export class OpenPages {
 
   constructor(url: string) {
     this.#url = url;
-  }
-
-  /** The size of all updates that the pages have received. */
-  get bytes(): number {
-    return this.#watching.reduce((sum, { bytes }) => sum + bytes, 0);
   }
 
   /** A tab of JupyterLab without our extension. Its requests start `phase` (0 to 1) into a period. */
@@ -51,8 +48,12 @@ export class OpenPages {
     }
   }
 
-  /** A tab of JupyterLab with our extension, and one open notebook. */
-  async addTab(student: Student, phase: number): Promise<void> {
+  /** For each student, a tab of JupyterLab with our extension and one open notebook. */
+  async addTabs(students: readonly Student[]): Promise<void> {
+    await pLimit(AT_ONCE).map(students, (each, at) => this.#addTab(each, at / students.length));
+  }
+
+  async #addTab(student: Student, phase: number): Promise<void> {
     await this.addStockTab(student.headers, student.name, phase);
     await this.#watch(student.headers, [`file:${student.path}`]);
     let since: unknown;
@@ -63,8 +64,9 @@ export class OpenPages {
     });
   }
 
-  addHomePage({ headers }: Student): Promise<void> {
-    return this.#watch(headers, ['cluster', 'own', 'jobs', 'users', 'closed']);
+  async addHomePages(students: readonly Student[]): Promise<void> {
+    const names = ['cluster', 'own', 'jobs', 'users', 'closed'];
+    await pLimit(AT_ONCE).map(students, ({ headers }) => this.#watch(headers, names));
   }
 
   addPeoplePage(headers: Headers): Promise<void> {

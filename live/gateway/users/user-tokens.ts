@@ -1,6 +1,7 @@
 import { createHash, createHmac, randomBytes, timingSafeEqual } from 'node:crypto';
 import { mkdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { unescape as percentDecoded } from 'node:querystring';
 import pLimit from 'p-limit';
 import { NbosError } from '../../../core/errors.ts';
 import { writeFileAtomically } from '../../../util/files/atomic-write.ts';
@@ -120,11 +121,11 @@ export class UserTokenStore {
   /** Authenticates a cookie; see `cookieFor`. */
   withCookie(cookie: string): AuthResult | undefined {
     const [, user = '', endsAt = '', code = '', login = ''] = COOKIE.exec(cookie) ?? [];
-    if (code === '') return undefined;
+    const name = percentDecoded(user);
+    if (code === '' || inCookie(name) !== user) return undefined;
     const shown = Buffer.from(code, 'hex');
     const isRight = (each: StoredToken): boolean =>
-      inCookie(each.user) === user &&
-      timingSafeEqual(cookieCode(each, Number(endsAt), login), shown);
+      each.user === name && timingSafeEqual(cookieCode(each, Number(endsAt), login), shown);
     const stored = this.#tokens.find(isRight);
     if (stored === undefined || stored.signedOut?.[this.#cookieKey(code)]) return undefined;
     const pass = this.#passOf(stored);

@@ -76,21 +76,21 @@ export class PartitionDetector {
   /** Takes out the host with the most gaps until none is left. Of equals, the later host goes. */
   #apart(): Set<string> {
     const all = this.#parts.hosts.all().map(({ id }) => id);
-    let pairs = [...this.#gaps].flatMap(([host, peers]) =>
-      [...peers.keys()]
-        .filter((peer) => host < peer || !this.#gaps.get(peer)?.has(host))
-        .map((peer) => [host, peer]),
-    );
+    const unlinked = new Map(all.map((id) => [id, new Set<string>()]));
+    for (const [host, peers] of this.#gaps)
+      for (const peer of peers.keys()) {
+        unlinked.get(host)?.add(peer);
+        unlinked.get(peer)?.add(host);
+      }
     const apart = new Set<string>();
-    while (pairs.length > 0) {
-      const counts = new Map<string, number>();
-      for (const id of pairs.flat()) counts.set(id, (counts.get(id) ?? 0) + 1);
-      const max = Math.max(...counts.values());
-      const worst = all.findLast((id) => counts.get(id) === max)!;
+    for (;;) {
+      const max = Math.max(0, ...Array.from(unlinked.values(), ({ size }) => size));
+      if (max === 0) return apart;
+      const worst = all.findLast((id) => unlinked.get(id)?.size === max)!;
       apart.add(worst);
-      pairs = pairs.filter((pair) => !pair.includes(worst));
+      unlinked.delete(worst);
+      for (const peers of unlinked.values()) peers.delete(worst);
     }
-    return apart;
   }
 
   /** Gives up a kernel's replicas on hosts that are apart, if the others are a majority. */

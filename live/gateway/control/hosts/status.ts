@@ -178,7 +178,8 @@ function noteOf(
   replicas: number,
 ): string {
   const { note, hello } = host;
-  const runs = kernelsRunningOn(controlPlane.table, host.id);
+  const namesRuns = host.isSuspect || state === 'draining';
+  const runs = namesRuns ? kernelsRunningOn(controlPlane.table, host.id) : [];
   if (host.isSuspect) {
     const waiting = runs.length === 0 ? '' : `; running cells that wait for it: ${runs.length}`;
     return `missed heartbeats: it gets no new work until they resume${waiting}`;

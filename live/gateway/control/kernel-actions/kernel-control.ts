@@ -493,7 +493,8 @@ export class KernelControl implements KernelService {
   }
 
   list(user: User, withJobs = true): KernelModel[] {
-    return [...this.#options.table]
+    return this.#options.table
+      .seenBy(user)
       .filter(({ meta }) => withJobs || meta.sessionType !== JOB_SESSION_ID)
       .filter((kernel) => isSeen(kernel, user))
       .map((kernel) => this.#model(kernel));

@@ -1,5 +1,6 @@
 import { deterministicKernelId } from '../../../protocol/log/deterministic-kernel-id.ts';
 import { schedulingUserName } from '../../../protocol/log/entries.ts';
+import type { User } from '../../users/known-users.ts';
 import type { LiveKernel } from './kernel.ts';
 
 const REMOVED_KEPT = 100_000;
@@ -83,6 +84,11 @@ export class KernelTable {
   /** A user's kernels, including those that are shut down and retained. */
   ofUser(user: string): LiveKernel[] {
     return [...(this.#byUser.get(user) ?? [])];
+  }
+
+  /** All kernels for an administrator, and otherwise the user's own. */
+  seenBy({ id, admin }: User): LiveKernel[] {
+    return admin ? [...this] : this.ofUser(id);
   }
 
   bySession(session: number): LiveKernel | undefined {

@@ -1,6 +1,6 @@
 import { coarseDurationMs, mapGpuHolders } from '../../../protocol/api/gpu-usage.ts';
 import type { JobLogPage } from '../../../protocol/api/job-types.ts';
-import type { ClusterStatus } from '../../../protocol/api/status-parts.ts';
+import type { ClusterStatus, UserStatus } from '../../../protocol/api/status-parts.ts';
 import type { AdminService } from '../../admin.ts';
 import type { UserFileAccess } from '../../contents/user-files.ts';
 import { HttpError } from '../../http/responses.ts';
@@ -12,6 +12,7 @@ import type { WorkloadControl } from '../../workloads/workloads.ts';
 
 const OFTEN_MS = 1_000;
 const SELDOM_MS = 5_000;
+const MINUTE_MS = 60_000;
 /** The least time between two reports of a file that keeps changing. */
 const FILE_MS = 250;
 /** How much of the end of a job's log is shown. */
@@ -54,7 +55,10 @@ export function viewNamed(name: string, sources: ViewSources): View {
       isShared: true,
     };
   if (name === 'own')
-    return often(({ user, hasAccount }) => ({ ...admin.userStatus(user), hasAccount }));
+    return often(({ user, hasAccount }) => ({
+      ...withIdleMinutes(admin.userStatus(user)),
+      hasAccount,
+    }));
   if (name === 'users') return seldom(({ user }) => usersSeenBy(user, sources));
   if (name === 'closed') return seldom(({ user }) => admin.closedNotebooks(user));
   if (name === 'tokens') return seldom(forAdmins(() => users.list()));
@@ -92,6 +96,16 @@ function withCoarseTimes(status: ClusterStatus): ClusterStatus {
     holder.forMs === undefined ? holder : { ...holder, forMs: coarseDurationMs(holder.forMs) },
   );
   return { ...status, gpuUsage };
+}
+
+/** Only administrators select notebooks by their exact idle time. Others see whole minutes. */
+function withIdleMinutes(status: UserStatus): UserStatus {
+  if (status.user?.admin) return status;
+  const kernels = status.kernels.map((kernel) => {
+    const { idleMs = 0 } = kernel;
+    return { ...kernel, idleMs: idleMs - (idleMs % MINUTE_MS) };
+  });
+  return { ...status, kernels };
 }
 
 async function readLog(

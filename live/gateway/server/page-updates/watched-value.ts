@@ -6,6 +6,8 @@ export class WatchedValue {
   readonly #name: string;
   /** 0 until the first value or error */
   #version = 0;
+  /** the value as JSON; '' after an error */
+  #text = '';
   /** a copy of the value, which the gateway's later work cannot change; undefined after an error */
   #copy: unknown;
   /** the update for a page that has any version or none, as JSON */
@@ -27,8 +29,9 @@ export class WatchedValue {
 
   set(value: unknown): void {
     const text = JSON.stringify(value);
+    if (text === this.#text) return;
+    this.#text = text;
     const whole = `{"name":${this.#name},"change":[${text}]}`;
-    if (whole === this.#whole) return;
     const copy: unknown = JSON.parse(text);
     const change = jsonChangeBetween(this.#copy, copy) ?? {};
     const step = `{"name":${this.#name},"change":${JSON.stringify(change)}}`;
@@ -38,6 +41,7 @@ export class WatchedValue {
   fail({ message, reason }: HttpError): void {
     const error = JSON.stringify([message, reason].filter(Boolean).join('. '));
     const whole = `{"name":${this.#name},"error":${error}}`;
+    this.#text = '';
     if (whole !== this.#whole) this.#advance(undefined, whole, whole);
   }
 
