@@ -227,6 +227,8 @@ export interface CellSubmitted {
   cell: number;
   /** when the client sent the cell; the time until `at` counts as the step `gateway` */
   submittedAt: number;
+  /** how long a simulated job had waited before `submittedAt`, which counts as the step `queue` */
+  queuedMs?: number;
   need: Readonly<ResourceVector>;
   /** the cell's run time if the client knows it in advance, else -1; used to order the queue */
   expectedMs: number;

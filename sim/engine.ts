@@ -1,6 +1,11 @@
 import type { Config } from '../core/config/options.ts';
 import type { SchedulerEffect } from '../core/effects.ts';
-import { type SchedulerEvent, TIMER_KINDS } from '../core/events.ts';
+import {
+  type CellSubmitted,
+  type SchedulerEvent,
+  type SessionOpened,
+  TIMER_KINDS,
+} from '../core/events.ts';
 import type { JobMetadata } from '../core/job-metadata.ts';
 import type { Policy } from '../core/policies/policy.ts';
 import { SchedulerCore } from '../core/scheduler.ts';
@@ -12,6 +17,7 @@ import { LatencyModel } from './chance/latency.ts';
 import { SimCluster } from './cluster.ts';
 import { EventHeap } from './event-heap.ts';
 import { SIM_EVENT_KIND, SIM_EVENT_PRIORITY } from './event-kinds.ts';
+import { SimulatedJobs } from './simulated-jobs.ts';
 import { SimulatedUsers } from './simulated-users.ts';
 import { userShareEvents } from './user-share-events.ts';
 
@@ -48,6 +54,7 @@ export class SimulationEngine {
   events = 0;
   effects = 0;
   replies = 0;
+  private readonly jobs: SimulatedJobs | undefined;
   private readonly trace: Trace;
   readonly heap = new EventHeap();
   private readonly faults: FaultPlan;
@@ -101,6 +108,12 @@ export class SimulationEngine {
     this.faults.scheduled.forEach((fault, index) => {
       this.heap.push(fault.atMs, SIM_EVENT_PRIORITY.fault, SIM_EVENT_KIND.fault, index, 0);
     });
+    if (trace.sessions.recordedJobs !== undefined)
+      this.jobs = new SimulatedJobs(this.core.state, trace, {
+        open: (session, onlyHost) =>
+          this.openSession(session, this.heap.atMs, { replicas: 1, onlyHost }),
+        submit: (session) => this.workload.submitJob(session, this.heap.atMs),
+      });
     this.dispatch({ kind: 'cluster-started', at: 0 });
     for (const event of userShareEvents(trace, this.core.state)) this.dispatch(event);
     this.workload = new SimulatedUsers(trace, config, this.heap, latencies);
@@ -115,6 +128,7 @@ export class SimulationEngine {
       if (this.heap.peekAtMs() > until || !this.heap.pop()) return false;
       const at = this.heap.atMs;
       this.handle(this.heap.kind, this.heap.a, this.heap.b, at);
+      this.jobs?.runDuePasses(at);
       if (this.core.state.inBatch && !this.hasMore(at)) this.dispatch({ kind: 'batch-ended', at });
     }
     return true;
@@ -123,7 +137,8 @@ export class SimulationEngine {
   /** Whether every cell of the trace is answered and every session closed. */
   private everybodyLeft(): boolean {
     const { sessions, totals } = this.core.state;
-    return totals.sessionsOpen === 0 && sessions.length === this.trace.sessions.count;
+    const hasJobs = this.jobs?.isEmpty === false;
+    return totals.sessionsOpen === 0 && sessions.length === this.trace.sessions.count && !hasJobs;
   }
 
   /**
@@ -156,6 +171,7 @@ export class SimulationEngine {
     }
     if (this.check) this.core.check();
     this.observer.after(event, effects);
+    this.jobs?.observe(event, effects);
     if (!this.forgetsSessions) return;
     // A session that still has a cell closes with that cell's reply.
     if (event.kind === 'session-closed') this.core.forget(event.session);
@@ -200,7 +216,7 @@ export class SimulationEngine {
         break;
       }
       case SIM_EVENT_KIND.sessionOpen:
-        this.openSession(a, at);
+        this.sessionArrives(a, at);
         break;
       case SIM_EVENT_KIND.sessionClose:
         this.dispatch({ kind: 'session-closed', at, session: a });
@@ -255,7 +271,7 @@ export class SimulationEngine {
       for (const id of this.hibernated.get(session) ?? []) this.cluster.wake(session, id, at);
       this.hibernated.delete(session);
     }
-    this.dispatch({
+    const event: CellSubmitted = {
       kind: 'cell-submitted',
       at,
       session,
@@ -265,7 +281,20 @@ export class SimulationEngine {
       expectedMs: cells.durationMs[index]!,
       job: this.readsJobs ? this.jobFacts(session, index) : undefined,
       wholeGpus: this.wholeGpus,
-    });
+    };
+    const job = sessions.recordedJobs?.[session];
+    if (job) {
+      const { background, timeMs: expectedMs = -1, sharesGpu } = job;
+      const queuedMs = event.submittedAt - sessions.startMs[session]!;
+      Object.assign(event, {
+        isJob: true,
+        background,
+        expectedMs,
+        wholeGpus: !sharesGpu,
+        queuedMs,
+      });
+    }
+    this.dispatch(event);
     this.workload.cellArrived(session, cell, at);
   }
 
@@ -330,7 +359,23 @@ export class SimulationEngine {
     });
   }
 
-  private openSession(session: number, at: number): void {
+  private sessionArrives(session: number, at: number): void {
+    const job = this.trace.sessions.recordedJobs?.[session];
+    if (job) {
+      this.jobs!.add(session, job);
+      this.workload.openNext();
+    } else {
+      this.openSession(session, at);
+      this.workload.sessionOpened(session);
+    }
+    if (this.randomFaults) this.armCrash(session, 0, at);
+  }
+
+  private openSession(
+    session: number,
+    at: number,
+    asJob?: Pick<SessionOpened, 'replicas' | 'onlyHost'>,
+  ): void {
     const { sessions, shapes } = this.trace;
     this.dispatch({
       kind: 'session-opened',
@@ -340,11 +385,10 @@ export class SimulationEngine {
       gpuType: this.gpuTypes[sessions.gpuType[session]!]!,
       // In a trace, user 0 means unknown. Subtract 1, because the scheduler uses -1 for that.
       user: this.readsJobs ? sessions.user[session]! - 1 : undefined,
+      ...asJob,
     });
     if (this.core.state.sharesGpus && this.cluster.habits.stays(session))
       this.dispatch({ kind: 'session-pinned', at, session, pinned: true, stays: 'tied' });
-    this.workload.sessionOpened(session);
-    if (this.randomFaults) this.armCrash(session, 0, at);
   }
 
   private handleRare(kind: number, a: number, b: number, at: number): void {

@@ -85,7 +85,13 @@ export class SimulatedUsers {
     }
   }
 
-  private openNext(): void {
+  /** Schedules the cell of a job, which its site lets enter the scheduler's queue at `at`. */
+  submitJob(session: number, at: number): void {
+    this.submit(session, 0, at, at);
+  }
+
+  /** Schedules the opening of the next session. */
+  openNext(): void {
     if (this.opened === this.trace.sessions.count) return;
     const session = this.opened++;
     const at = this.trace.sessions.startMs[session]!;

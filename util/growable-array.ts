@@ -70,7 +70,7 @@ export function growableUint8(): GrowableArray<Uint8Array> {
  * An optional column of a trace, such as job priorities. It uses no memory until some row has a
  * value other than the default, `none`.
  */
-export class LazyOptionalColumn<V extends string | number> {
+export class LazyOptionalColumn<V> {
   readonly #values: V[] = [];
   readonly #none: V;
 

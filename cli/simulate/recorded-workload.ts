@@ -71,7 +71,11 @@ export async function loadRecordedWorkload(
     ...each,
     gpuMemoryMb: memories[at]?.sessionMb,
   }));
-  const workload = recordedWorkToTrace(mergeRecordings(recordings), from ?? 'the running system');
+  const workload = recordedWorkToTrace(
+    mergeRecordings(recordings),
+    from ?? 'the running system',
+    'submission',
+  );
   if (workload === undefined)
     throw new NbosError('trace-empty', 'nobody has run a cell in what was recorded');
   // Fit the simulator's latencies to the durations measured in the journal part with the most

@@ -37,6 +37,7 @@ export function submitCell(state: SchedulerState, event: CellSubmitted): void {
     execution.sharing = { repeat: event.repeat, sweep: event.sweep, leavesGpu: event.leavesGpu };
   if (state.takesTurns) execution.turn = newFairShareState(event.background === true, event.isJob);
   execution.steps[CELL_STEP_INDEX.gateway] = event.at - event.submittedAt;
+  execution.steps[CELL_STEP_INDEX.queue] = event.queuedMs ?? 0;
   execution.step = CELL_STEP_INDEX.queue;
   execution.stepSince = event.at;
   execution.idleMs = event.at - session.lastActiveAt;

@@ -291,6 +291,7 @@ class PartReader {
       need: copyVector(asked.need),
       gpuType: asked.gpuType,
       isAdopted: named?.isAdopted,
+      ...(named?.job && { job: named.job }),
       kernelLines: this.#kernelLines.get(session),
     });
   }

@@ -1,6 +1,7 @@
 import type { Config } from '../config/options.ts';
 import type { ReplyToCell, SchedulerEffect } from '../effects.ts';
 import type { SchedulerEvent } from '../events.ts';
+import type { RecordedJob } from '../jobs/recorded-job.ts';
 import { CELL_STEPS } from '../state/execution.ts';
 import type { SchedulerSnapshot } from '../state/snapshot.ts';
 import type { CellOrJobOutcome } from '../status/cell-or-job-outcome.ts';
@@ -119,6 +120,8 @@ export interface JournalSessionLine {
   name: string;
   /** set if the notebook was opened under an earlier gateway */
   isAdopted?: true;
+  /** set for the kernel of a batch job */
+  job?: RecordedJob | undefined;
 }
 
 /** What the gateway knows of a kernel from the time `at` on. */

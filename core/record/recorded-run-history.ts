@@ -1,4 +1,5 @@
 import type { Config } from '../config/options.ts';
+import type { RecordedJob } from '../jobs/recorded-job.ts';
 import { CELL_STEP_INDEX, CELL_STEPS } from '../state/execution.ts';
 import type { ResourceVector } from '../state/resources.ts';
 import type { CellOrJobOutcome } from '../status/cell-or-job-outcome.ts';
@@ -81,6 +82,7 @@ export interface PastSession {
   readonly gpuType: string;
   /** see `JournalSessionLine` */
   readonly isAdopted?: boolean | undefined;
+  readonly job?: RecordedJob | undefined;
   /** the journal's lines on the kernel's state and hosts, oldest first; absent before version 3 */
   readonly kernelLines?: readonly JournalKernelFactsLine[] | undefined;
 }

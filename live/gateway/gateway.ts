@@ -268,6 +268,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
     limits.replayBytes,
     log,
   );
+  let jobs: JobControl | undefined;
   const { controlPlane, recording }: ReturnType<typeof createControlPlane> = createControlPlane(
     options,
     config,
@@ -279,6 +280,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
       locate: ofUsers.files.locate,
       ownSpecs: ofUsers.files.ownSpecs,
       secretsNotes: (kernel) => ofUsers.secrets.names.notesFor(kernel),
+      jobOf: (meta) => jobs?.recordedJobOf(meta),
     },
   );
   const disks = new DiskSpaceMonitor(
@@ -293,7 +295,6 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
       file: options.hostLogs,
       log,
     });
-  let jobs: JobControl | undefined;
   const closeRest = async (): Promise<void> => {
     disks.close();
     hostLogs?.close();
@@ -498,8 +499,9 @@ function createControlPlane(
   storedCells: CellFileStore,
   {
     users,
+    jobOf,
     ...ofUsers
-  }: { users: UserTokenStore } & Required<
+  }: { users: UserTokenStore; jobOf: JobControl['recordedJobOf'] } & Required<
     Pick<ControlPlaneOptions, 'locate' | 'ownSpecs' | 'secretsNotes'>
   >,
 ): { controlPlane: ControlPlane; recording: Recording } {
@@ -507,7 +509,7 @@ function createControlPlane(
   const folder = join(options.data, 'gateway');
   let recording!: Recording;
   const witness = (parts: ControlPlane): Recording => {
-    recording = recordingOf(parts, options, () => links.counts.refused);
+    recording = recordingOf(parts, options, () => links.counts.refused, jobOf);
     const named: ControlPlaneObservers['named'] = (kernel) => {
       recording.named(kernel);
       if (kernel.isRetained || !users.hasLeft(kernel.meta.userId)) return;
@@ -629,6 +631,7 @@ function recordingOf(
   controlPlane: ControlPlane,
   options: GatewayOptions,
   refused: () => number,
+  jobOf: JobControl['recordedJobOf'],
 ): Recording {
   const { data, policyName: policy, version, log } = options;
   const { loop, table, hosts } = controlPlane;
@@ -679,7 +682,16 @@ function recordingOf(
       const { path, name } = meta;
       const user = schedulingUserName(meta);
       const adopted = meta.createdAt < startedAt && { isAdopted: true as const };
-      journal.session({ t: 'session', session, kernel: id, user, path, name, ...adopted });
+      journal.session({
+        t: 'session',
+        session,
+        kernel: id,
+        user,
+        path,
+        name,
+        ...adopted,
+        job: jobOf(meta),
+      });
       // The facts of an adopted kernel are known only once its hosts' reports are applied.
       if (!adopted || loop.core.state.sessions[session] !== undefined) facts.record(kernel);
       record.named(session, id, user);

@@ -1,3 +1,4 @@
+import type { RecordedJob } from '../../core/jobs/recorded-job.ts';
 import type { PastCell, PastSession } from '../../core/record/recorded-run-history.ts';
 import { CELL_STEP_INDEX } from '../../core/state/execution.ts';
 import type { ResourceVector } from '../../core/state/resources.ts';
@@ -45,6 +46,7 @@ export interface RecordedSession {
   readonly gpuType: string;
   /** the most memory that the session's process held on one GPU; undefined if not measured */
   gpuMemoryMb: number | undefined;
+  readonly job?: RecordedJob | undefined;
   readonly cells: RecordedCell[];
 }
 
@@ -116,12 +118,12 @@ function newSession(
   shiftMs: number,
   takenIds: Set<string>,
 ): RecordedSession {
-  const { user, need, gpuType } = past;
+  const { user, need, gpuType, job } = past;
   const name = past.isKnown ? stripReplayPathAffixes(past.path) || past.id : `s${session}`;
   const id = takenIds.has(name) ? `${name}-${session}` : name;
   takenIds.add(id);
   const times = { openedAt: Math.max(0, past.openedAt + shiftMs), closedAt: -1 };
-  return { session, id, user, ...times, need, gpuType, gpuMemoryMb: undefined, cells: [] };
+  return { session, id, user, ...times, need, gpuType, job, gpuMemoryMb: undefined, cells: [] };
 }
 
 function addCells(

@@ -161,6 +161,7 @@ function copySession(trace: Trace, builder: TraceBuilder, { s, kept, clipped, sh
     gpuType: trace.gpuTypes[sessions.gpuType[s]!]!,
     user: trace.users[sessions.user[s]!]!,
     gpuMemoryMb: sessions.gpuMemoryMb?.[s],
+    recordedJob: sessions.recordedJobs?.[s],
     ...(shape ? { shape } : {}),
   });
   for (const c of kept)

@@ -1,4 +1,5 @@
 import { assert, NbosError } from '../../core/errors.ts';
+import type { RecordedJob } from '../../core/jobs/recorded-job.ts';
 import { defaultResourcesForGpus, maxOf, type ResourceVector } from '../../core/state/resources.ts';
 import {
   growableFloat64,
@@ -25,6 +26,7 @@ export interface SessionInput {
   readonly user?: string;
   /** the most memory that the session uses on one GPU, in whole MB */
   readonly gpuMemoryMb?: number | undefined;
+  readonly recordedJob?: RecordedJob | null | undefined;
 }
 
 /** One execution of a notebook cell, as passed to `TraceBuilder.addCell`. */
@@ -115,6 +117,7 @@ export class TraceBuilder {
   readonly #gpuType = growableUint16();
   readonly #user = growableUint32();
   readonly #gpuMemory = new LazyOptionalColumn<number>(UNKNOWN_MB);
+  readonly #recordedJobs = new LazyOptionalColumn<RecordedJob | null>(null);
 
   readonly #session = growableUint32();
   readonly #submit = growableFloat64();
@@ -161,6 +164,7 @@ export class TraceBuilder {
     this.#gpuType.push(this.#gpuTypes.numberOf(s.gpuType ?? ''));
     this.#user.push(this.#users.numberOf(s.user ?? ''));
     this.#gpuMemory.set(handle, s.gpuMemoryMb);
+    this.#recordedJobs.set(handle, s.recordedJob);
     return handle;
   }
 
@@ -267,6 +271,7 @@ export class TraceBuilder {
     const order = this.#sessionOrder();
     const firstCell = new Uint32Array(this.#ids.length + 1);
     const cellOrder = this.#cellOrder(order, firstCell);
+    const recordedJobs = this.#recordedJobs.take(this.#ids.length, order);
     const sessions = {
       count: this.#ids.length,
       ids: order === undefined ? this.#ids : Array.from(order, (handle) => this.#ids[handle]!),
@@ -277,6 +282,7 @@ export class TraceBuilder {
       user: this.#user.take(order),
       firstCell,
       gpuMemoryMb: this.#gpuMemory.take(this.#ids.length, order),
+      ...(recordedJobs && { recordedJobs }),
     };
     const count = this.#submit.length;
     if (this.#state.length > 0) this.#fillState(count);

@@ -74,6 +74,7 @@ export class TraceCopy {
       gpuType: this.#trace.gpuTypes[sessions.gpuType[s]!]!,
       user: change.user ?? this.#trace.users[sessions.user[s]!]!,
       gpuMemoryMb: sessions.gpuMemoryMb?.[s],
+      recordedJob: sessions.recordedJobs?.[s],
       ...((change.keepShape ?? all) ? { shape } : {}),
     });
     for (let c = from; c < to; c++) {

@@ -1,3 +1,4 @@
+import type { RecordedJob } from '../../core/jobs/recorded-job.ts';
 import type { ResourceVector } from '../../core/state/resources.ts';
 
 /**
@@ -56,6 +57,11 @@ export interface SessionColumns {
    * `vramMb`, it is what the session really takes. Undefined if it is unknown for every session.
    */
   readonly gpuMemoryMb?: readonly number[] | undefined;
+  /**
+   * For a job of `nbos run`, how its site queued it; null for any other session. Only a workload
+   * that is read from a journal has this, and no such workload is stored.
+   */
+  readonly recordedJobs?: readonly (RecordedJob | null)[] | undefined;
 }
 
 /** A trace's cell executions as parallel arrays, with one entry per cell. */

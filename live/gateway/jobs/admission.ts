@@ -1,13 +1,15 @@
 import { NbosError } from '../../../core/errors.ts';
+import { hasGpusFor, jobFitsOnMachine } from '../../../core/jobs/job-resources.ts';
 import { gpusText } from '../../../core/number-text.ts';
 import { combineGpuTypes } from '../../../core/state/gpu-type-matching.ts';
 import type { ControlPlane } from '../control/control-plane.ts';
 import { resourcesOfGpus } from '../control/kernels/execute-request.ts';
 import { GATEWAY_LIMITS, type GatewayLimits } from '../limits.ts';
 import type { User } from '../users/known-users.ts';
-import { cpuAndMemoryText, hasGpusFor, jobFitsOnMachine, machineSpecOf } from './host-capacity.ts';
 import { jobRoleRulesOf } from './job-kind-rules.ts';
 import type { JobRecord, JobRequest } from './job-record.ts';
+import { jobTermsOf, knownMachines } from './job-terms.ts';
+import { cpuAndMemoryText } from './wording.ts';
 
 /** Refuses at submission the jobs that could never run, since an accepted job waits for ever. */
 
@@ -91,7 +93,9 @@ export function assertJobAdmissible(
   refuseTooLarge(controlPlane, job);
 }
 
-function refuseTooLarge({ allowance, hosts }: ControlPlane, job: JobRecord): void {
+function refuseTooLarge(controlPlane: ControlPlane, record: JobRecord): void {
+  const { allowance } = controlPlane;
+  const job = jobTermsOf(record);
   const max = allowance.maxOnOneHost();
   if (job.gpus > max)
     throw new NbosError(
@@ -101,8 +105,7 @@ function refuseTooLarge({ allowance, hosts }: ControlPlane, job: JobRecord): voi
     );
   const why = allowance.whyNoType(job.gpuType ?? '', job.gpus * 1000);
   if (why !== '') throw new NbosError('request-invalid', why, 'Change --gpu-type or --gpus.');
-  const machines = hosts.all().flatMap((host) => machineSpecOf(host) ?? []);
-  const able = machines.filter((machine) => hasGpusFor(machine, job));
+  const able = knownMachines(controlPlane).filter((machine) => hasGpusFor(machine, job));
   if (able.length === 0 || able.some((machine) => jobFitsOnMachine(machine, job))) return;
   throw new NbosError(
     'request-invalid',

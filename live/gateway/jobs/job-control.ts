@@ -3,9 +3,11 @@ import { existsSync, readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
+import type { RecordedJob } from '../../../core/jobs/recorded-job.ts';
 import { runInBackground } from '../../../util/async/background.ts';
 import { PeriodicTimer } from '../../../util/async/periodic.ts';
 import { JOB_SESSION_ID } from '../../protocol/api/job-types.ts';
+import type { KernelMeta } from '../../protocol/log/entries.ts';
 import type { ControlPlane } from '../control/control-plane.ts';
 import type { NotebookLocator } from '../control/kernels/notebook-locator.ts';
 import { notebookCopyAdvice } from '../control/kernels/working-directory.ts';
@@ -19,8 +21,9 @@ import { jobRoleRulesOf } from './job-kind-rules.ts';
 import { JobLog } from './job-log.ts';
 import { type JobRecord, type JobRequest, newKernelId, restoreJobRecord } from './job-record.ts';
 import { JobRunner, type JobRunnerDependencies } from './job-runner.ts';
+import { advanceJobs } from './job-site.ts';
+import { recordedJobOf } from './job-terms.ts';
 import { diskBytesOf, expiredJobs, trimLogs } from './retention.ts';
-import { JobSchedulingPass } from './scheduling-pass.ts';
 import { isJobHeld } from './state.ts';
 import { JobStore, type JobsFile } from './store.ts';
 
@@ -117,6 +120,13 @@ export class JobControl {
     const job = this.#jobs.get(id);
     if (job !== undefined && isVisible(job, user)) return job;
     throw new NbosError('job-unknown', `no job has the id "${id}"`, 'nbos jobs lists them.');
+  }
+
+  /** What the journal records of the batch job that has this kernel, if there is one. */
+  recordedJobOf({ kernel, name, createdAt }: KernelMeta): RecordedJob | undefined {
+    const record = this.#jobs.get(name)?.record;
+    if (record?.kernel !== kernel) return undefined;
+    return recordedJobOf(this.#options.controlPlane, record, createdAt);
   }
 
   /** Whether `user`, who can see the job, may also read its output. */
@@ -253,10 +263,7 @@ export class JobControl {
       this.#sortOutKernels();
       const open = [...this.#jobs.values()].filter(({ record }) => record.end === undefined);
       const isWorkspaceFull = this.#options.isWorkspaceFull();
-      new JobSchedulingPass(controlPlane, open, {
-        canStore: !store.isFailing,
-        isWorkspaceFull,
-      }).run();
+      advanceJobs(controlPlane, open, { canStore: !store.isFailing, isWorkspaceFull });
     } catch (err) {
       log.error({ err }, 'jobs were not advanced');
     }

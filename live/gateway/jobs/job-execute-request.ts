@@ -59,6 +59,7 @@ export function jobExecuteRequest(record: JobRecord): JupyterMessage {
         gpus,
         background,
         job: !isInteractive,
+        timeMs: record.timeMs,
         sharesGpu: record.sharesGpu,
         // A job that asks for a fraction has said what it needs.
         sweep:

@@ -1,6 +1,7 @@
 import { basename } from 'node:path';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
+import { jobResourcesOn } from '../../../core/jobs/job-resources.ts';
 import { WHOLE_JOB_CELL_NUMBER } from '../../../core/record/journal.ts';
 import { cellOrJobOutcomeOf as outcomeOfEnding } from '../../../core/status/cell-or-job-outcome.ts';
 import { runInBackground } from '../../../util/async/background.ts';
@@ -27,7 +28,6 @@ import type { ControlPlane } from '../control/control-plane.ts';
 import type { LiveKernel } from '../control/kernels/kernel.ts';
 import type { KernelClientHandle } from '../control/kernels/service-interface.ts';
 import type { JobVariableCipher } from './env-var-cipher.ts';
-import { jobResourcesOn, machineSpecOf } from './host-capacity.ts';
 import { JobIdleTracker, SHELL_ACTIVITY_SCHEMA } from './idle-tracker.ts';
 import { EXIT_REPLY_SCHEMA, jobExecuteRequest } from './job-execute-request.ts';
 import {
@@ -41,6 +41,7 @@ import { jobRoleRulesOf, roleOf } from './job-kind-rules.ts';
 import type { JobLog } from './job-log.ts';
 import { type JobRecord, newKernelId } from './job-record.ts';
 import { MAX_REASON_CHARS, stepJob } from './job-state-machine.ts';
+import { machineSpecOf } from './job-terms.ts';
 import {
   initialJobState,
   isJobHeld,

@@ -1,3 +1,5 @@
+import type { JobResourceRequest } from '../../../core/jobs/job-resources.ts';
+import { pluralize } from '../../../core/number-text.ts';
 import type { JobWaitCause, ShellCloseReason } from '../../protocol/api/job-types.ts';
 import type { JobWaitReason } from './state.ts';
 
@@ -29,6 +31,11 @@ export const SHELL_CLOSE_TEXTS: Record<ShellCloseReason, string> = {
 
 export function jobWaitText({ cause, detail = '' }: JobWaitReason): string {
   return WAITS[cause](detail);
+}
+
+export function cpuAndMemoryText({ cpus, memoryMb }: Omit<JobResourceRequest, 'gpus'>): string {
+  const parts = [cpus && pluralize(cpus, 'core'), memoryMb && `${memoryMb} MB of memory`];
+  return parts.filter(Boolean).join(' and ') || 'a core and its memory';
 }
 
 export function errorText(error: unknown): string {

@@ -4,6 +4,7 @@ import { deviceIdsInBits } from '../../../../core/state/gpu.ts';
 import { hasRoomToAdopt } from '../../../../core/state/room-for-running-work.ts';
 import type { CellOrJobOutcome } from '../../../../core/status/cell-or-job-outcome.ts';
 import { runInBackground } from '../../../../util/async/background.ts';
+import { JOB_SESSION_ID } from '../../../protocol/api/job-types.ts';
 import { buildStreamNote } from '../../../protocol/jupyter/user-notes.ts';
 import type { StartEntry } from '../../../protocol/log/entries.ts';
 import { ENDLESS_GRACE, fixedGracePeriod } from '../../../protocol/log/silent-host-grace.ts';
@@ -29,7 +30,11 @@ import {
   requestHeaderOf,
 } from '../kernels/cell.ts';
 import { cellKey } from '../kernels/cell-queue.ts';
-import { fairShareFieldsOf, notebookToRestoreFrom } from '../kernels/execute-request.ts';
+import {
+  fairShareFieldsOf,
+  jobEstimateMsOf,
+  notebookToRestoreFrom,
+} from '../kernels/execute-request.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { mustKeepProcess } from '../kernels/lifecycle/saved-state-verification.ts';
 import type { ReplicaRecord } from '../kernels/lifecycle-state.ts';
@@ -252,7 +257,7 @@ export class CellEffectRunner {
       ...(gpuType !== kernel.meta.gpuType && { gpuType }),
       ...(loop.core.state.sharesGpus && this.#sharing.of(kernel, cell)),
       ...turn,
-      expectedMs: -1,
+      expectedMs: kernel.meta.sessionType === JOB_SESSION_ID ? jobEstimateMsOf(cell.submit) : -1,
       submittedAt,
     });
     notices.watch(kernel);

@@ -174,3 +174,9 @@ export const GPU_TYPE_SCHEMA = z
   .string()
   .trim()
   .regex(/^[\w .()/-]{0,100}$/, 'expected a type or size of GPU, such as A100 or 40GB');
+
+/** The time limit in the request of a job's cell, which is its estimate; -1 if it has none. */
+export function jobEstimateMsOf(submit: SubmitEntry): number {
+  const { timeMs } = nbosOf(parse(submit.metadata)) as { timeMs?: unknown };
+  return Number.isSafeInteger(timeMs) ? (timeMs as number) : -1;
+}
