@@ -207,6 +207,8 @@ export interface SessionOpened {
   isStored?: boolean;
   /** the only host that may get the session's containers, because room was booked there */
   onlyHost?: number | undefined;
+  /** a drain waits for this kernel's cells, so they may run on a draining host if no other is up */
+  outlastsDrain?: true | undefined;
   /** the session whose variables this one copies, and so needs about as much GPU memory */
   forkOf?: number | undefined;
 }

@@ -234,6 +234,7 @@ function openSession(state: SchedulerState, event: SessionOpened): void {
   const session = newSession(id, need, gpuType, at, replicas ?? state.config.replicas);
   session.user = event.user ?? -1;
   if (event.onlyHost !== undefined) session.onlyHost = event.onlyHost;
+  if (event.outlastsDrain) session.outlastsDrain = true;
   const neededMb = state.sessions[event.forkOf ?? -1]?.gpuUse?.neededMb;
   if (neededMb) gpuUseOf(session).neededMb = neededMb;
   addSession(state, session);

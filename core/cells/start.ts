@@ -1,6 +1,7 @@
 import { commitPlan } from '../allocation/commit-plan.ts';
 import { replanGpusAfterMigration } from '../allocation/plan-whole-gpus.ts';
 import { refreshMemoryBookings } from '../allocation/review-shared-gpus.ts';
+import { isStuckOnDrainingHost } from '../gpus/gpu-affinity.ts';
 import { sharesGpu } from '../gpus/gpu-choice.ts';
 import { bookStuckGpus } from '../gpus/stuck-gpus.ts';
 import { minimalHostTypesForExecution } from '../hosts/gang-packing.ts';
@@ -19,7 +20,6 @@ import {
 } from '../state/dirty-marks.ts';
 import { type Execution, enterStep } from '../state/execution.ts';
 import type { Host } from '../state/host.ts';
-import { mustStayOnReplica } from '../state/replica-pinning.ts';
 import { releaseExecution } from '../state/resource-ledger.ts';
 import { fitsIn } from '../state/resources.ts';
 import { canKernelRunCell, type Session } from '../state/session.ts';
@@ -107,9 +107,8 @@ function serveOutOfTurn(state: SchedulerState, cells: readonly Execution[]): voi
  */
 function needsDrainingHost(state: SchedulerState, cell: Execution): boolean {
   if (cell.state === 'suspended') return state.draining.includes(cell.ranOn);
-  const session = state.sessions[cell.session]!;
-  const host = session.replicas[session.lastReplica]?.host ?? -1;
-  return mustStayOnReplica(state, session) && state.draining.includes(host);
+  const { replicas } = state.sessions[cell.session]!;
+  return replicas.some((each) => each.host !== -1 && isStuckOnDrainingHost(state, cell, each));
 }
 
 function startNext(

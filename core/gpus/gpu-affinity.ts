@@ -2,7 +2,7 @@ import type { Execution } from '../state/execution.ts';
 import { hasCudaStarted, isOnGpu, processInContainer, type TrackedProcess } from '../state/gpu.ts';
 import { allowedGpuBits, hasAllowedGpus } from '../state/gpu-type-matching.ts';
 import { countBits, type Host, leasedDeviceBits } from '../state/host.ts';
-import { mustStayOnReplica } from '../state/replica-pinning.ts';
+import { mayRunInDrain } from '../state/replica-pinning.ts';
 import { canAllocate } from '../state/resource-ledger.ts';
 import { fitsIn } from '../state/resources.ts';
 import type { KernelReplicaSlot, Session } from '../state/session.ts';
@@ -49,7 +49,7 @@ export function replicaHostHasRoom(
 
 /**
  * Whether the replica is on a draining host and holds variables that cannot move. Such a replica
- * may still run cells, so that its user can save those variables.
+ * may still run cells, so that its user can save those variables. So may one that the drain awaits.
  */
 export function isStuckOnDrainingHost(
   state: SchedulerState,
@@ -58,11 +58,7 @@ export function isStuckOnDrainingHost(
 ): boolean {
   const session = state.sessions[execution.session]!;
   const isDraining = state.hosts[replica.host]!.state === 'draining';
-  return (
-    isDraining &&
-    mustStayOnReplica(state, session) &&
-    session.replicas[session.lastReplica] === replica
-  );
+  return isDraining && mayRunInDrain(state, session, replica);
 }
 
 /**

@@ -1,4 +1,4 @@
-import type { Session } from './session.ts';
+import type { KernelReplicaSlot, Session } from './session.ts';
 import type { SchedulerState } from './state.ts';
 
 /**
@@ -10,4 +10,14 @@ export function mustStayOnReplica(state: SchedulerState, session: Session): bool
   if (session.stays !== 'tied') return false;
   const last = session.replicas[session.lastReplica];
   return last !== undefined && state.hosts[last.host]?.isLeaving !== true;
+}
+
+/** Whether the kernel's cells may run on this replica even if its host is draining. */
+export function mayRunInDrain(
+  state: SchedulerState,
+  session: Session,
+  replica: KernelReplicaSlot,
+): boolean {
+  if (session.outlastsDrain && state.up.length === 0) return true;
+  return mustStayOnReplica(state, session) && session.replicas[session.lastReplica] === replica;
 }

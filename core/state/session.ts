@@ -108,6 +108,8 @@ export interface Session {
   isAway?: boolean;
   /** see `SessionOpened`; only the live system sets this */
   onlyHost?: number;
+  /** see `SessionOpened` */
+  outlastsDrain?: true;
   /**
    * the user's limit on GPUs held at once (see `GpuQuotaChanged`); only the live system sets this
    */

@@ -1,5 +1,6 @@
 // own-network
 // time-limit: 900 s
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
@@ -26,11 +27,11 @@ class Echo(web.RequestHandler):
         self.finish(json.dumps(seen))
 class Grade(web.RequestHandler):
     async def post(self):
-        cell = nbformat.v4.new_code_cell(json.loads(self.request.body)['code'])
-        notebook = nbformat.v4.new_notebook(cells=[cell])
+        cells = map(nbformat.v4.new_code_cell, json.loads(self.request.body)['cells'])
+        notebook = nbformat.v4.new_notebook(cells=list(cells))
         try:
             await nbclient.NotebookClient(notebook, timeout=10).async_execute()
-            self.finish({'outputs': notebook.cells[0].outputs})
+            self.finish({'outputs': notebook.cells[-1].outputs})
         except Exception as error:
             self.finish({'error': type(error).__name__})
 def _load_jupyter_server_extension(app):
@@ -58,7 +59,8 @@ const asAnn = (path: string, headers = {}): Promise<Response> =>
     headers: { authorization: `token ${site.tokenOf('ann')}`, ...headers },
     redirect: 'manual',
   });
-const grade = async (code: string) => (await site.ask('ann', 'POST', '/grade', { code })).body;
+const grade = async (...cells: string[]) =>
+  (await site.ask('ann', 'POST', '/grade', { cells })).body;
 
 check('it gets no token, cookie or secret, and is none of her kernels', async () => {
   await site.system.nbos(['quota', 'ann', '--kernels', '1']);
@@ -156,15 +158,26 @@ check("a program's page reloads after a restart of the gateway", () =>
   }),
 );
 
-check('a drain ends an unused server, and names the program that holds it up', async () => {
+check('a drain lets a grading run end, ends an unused server, and names a program', async () => {
   await site.ask('bob', 'GET', '/dask/clusters');
   await site.check(async () => {
     const page = await site.signIn('ann', 'tree');
     await page.goto(`${site.system.url}/hello/`);
     await page.getByText('hello from').waitFor();
   });
+  const [begun, go] = ['begun', 'go'].map((name) => join(site.homeOf('ann'), name));
+  const graded = grade(
+    `import os, time\nopen("${begun}", "w").close()\nwhile not os.path.exists("${go}"): time.sleep(.1)`,
+    'print("without a GPU")',
+    '# nbos: gpus=1\nprint("with one")',
+  );
+  await site.system.until('the grading runs', async () => existsSync(begun!));
   const { id } = (await site.system.status()).hosts[0]!;
   await site.system.json(`/nbos/hosts/${id}/drain`, { method: 'POST' });
+  site.put('ann', 'go', '');
+  assert.equal(await graded, {
+    outputs: [{ output_type: 'stream', name: 'stdout', text: 'with one\n' }],
+  });
   await site.system.until("Bob's has ended, and says why", async () =>
     (await site.ask('bob', 'GET', '/nbos/jobs')).body.some(
       ({ closedFor, endedAt }: JobStatus) => closedFor === 'drain' && endedAt !== null,

@@ -1,21 +1,23 @@
 // own-network
 // time-limit: 900 s
-import { type ChildProcess, spawn } from 'node:child_process';
+
+import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { chownSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { promisify } from 'node:util';
 import type { Browser, Page } from 'playwright-core';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { findFreePort } from '../../../live/protocol/wire/free-port.ts';
+import { ANN, BOB, Site } from '../../live/agent/grants/site-kit.ts';
 import { launchChromium } from '../../support/chromium.ts';
 import { testWithPart } from '../../support/skip.ts';
 import { copyOfExtensions, missingExtensions } from '../clients/extension-site.ts';
 import { choose, kernelIsIdle } from '../clients/lab-page.ts';
 import { notebookOf, WAIT_MS } from '../clients/served-site.ts';
-import { LONG_HOST_TIMEOUT, System } from '../e2e/system.ts';
+import { LONG_HOST_TIMEOUT } from '../e2e/system.ts';
 import { assertPrinted, nbosArguments, readSteps } from './page.ts';
 
 /** Follows the tutorial against a real hub with its proxy. Each test goes on from the one before. */
@@ -25,8 +27,8 @@ const cells = steps.flatMap((step) => (step.kind === 'cell' ? step : []));
 const PIXEL =
   'iVBORw0KGgoAAAANSUhEUgAAAAEAAAABCAYAAAAfFcSJAAAADUlEQVR42mP8z8DwHwAFBQIAX8jx0gAAAABJRU5ErkJggg==';
 const SECRET = randomUUID();
-const folder = mkdtempSync(join(tmpdir(), 'nbos-hub-'));
-const system = System.on(join(folder, 'data'));
+const site = missingExtensions ? undefined! : new Site();
+const { folder, system } = site ?? {};
 const homeOf = (user: string): string => join(folder, user === 'ann' ? 'home' : 'elsewhere', user);
 const address = async (): Promise<string> => `http://127.0.0.1:${await findFreePort()}`;
 let hubUrl: string;
@@ -34,7 +36,13 @@ let hub: ChildProcess | undefined;
 let browser: Browser | undefined;
 let page: Page;
 
-/** Ann's home is in NotebookOS's workspace. Bob's is not, although the workspace has his name. */
+function put(user: string, path: string, text: string): void {
+  const uid = user === 'ann' ? ANN : BOB;
+  writeFileSync(path, text);
+  chownSync(path, uid, uid);
+}
+
+/** Ann's server shows her home in NotebookOS's workspace. Bob's shows another folder. */
 async function hubSettings(prefix: string): Promise<string> {
   return `
 c.JupyterHub.bind_url, c.JupyterHub.hub_bind_url = '${hubUrl}', '${await address()}'
@@ -42,10 +50,9 @@ c.ConfigurableHTTPProxy.api_url = '${await address()}'
 c.JupyterHub.authenticator_class, c.DummyAuthenticator.password = 'dummy', '${SECRET}'
 c.Authenticator.allowed_users = {'ann', 'bob'}
 c.JupyterHub.api_tokens = {'${SECRET}ann': 'ann', '${SECRET}bob': 'bob'}
-c.JupyterHub.spawner_class = 'simple'
 homes = ${JSON.stringify({ ann: homeOf('ann'), bob: homeOf('bob') })}
-c.Spawner.pre_spawn_hook = lambda spawner: setattr(spawner, 'home_dir', homes[spawner.user.name])
-c.Spawner.cmd = ['${prefix}/bin/python', '-m', 'jupyterhub.singleuser', '--allow-root']
+c.Spawner.pre_spawn_hook = lambda spawner: setattr(spawner, 'notebook_dir', homes[spawner.user.name])
+c.Spawner.cmd = ['${prefix}/bin/python', '-m', 'jupyterhub.singleuser']
 c.Spawner.args = ['--LabApp.extension_manager=readonly', '--LabApp.news_url=None']
 c.Spawner.http_timeout = 180
 `;
@@ -54,27 +61,35 @@ c.Spawner.http_timeout = 180
 test.before(async () => {
   if (missingExtensions) return;
   const prefix = copyOfExtensions(join(folder, 'env'));
-  for (const each of [homeOf('ann'), homeOf('bob'), join(folder, 'home/bob')])
-    mkdirSync(each, { recursive: true });
+  site.make('elsewhere', 0, 0, 0o755);
+  site.make('elsewhere/bob', BOB, BOB, 0o700);
   hubUrl = await address();
   const port = `${await findFreePort()}`;
   const here = (text: string): string =>
     text
       .replaceAll('https://hub.example.org', hubUrl)
       .replaceAll('8888', port)
-      .replaceAll(' /home', ` ${folder}/home`)
+      .replaceAll('"/home"', `"${site.homes}"`)
+      .replaceAll('/var/lib/nbos', system.data)
+      .replaceAll(' site.json', ` ${folder}/site.json`)
       .replaceAll('/opt/jupyterhub', prefix);
   for (const step of steps) {
-    if (step.kind === 'file')
-      writeFileSync(join(folder, step.name), (await hubSettings(prefix)) + here(step.text));
+    if (step.kind === 'file') {
+      const before = step.name === 'site.json' ? '' : await hubSettings(prefix);
+      writeFileSync(join(folder, step.name), before + here(step.text));
+    }
     if (step.kind !== 'command') continue;
-    const words = nbosArguments(here(step.line));
+    const words = nbosArguments(here(step.line).replace(/^sudo /, 'npx '));
     if (words[0] === 'up')
-      await system.start([...words, '--python', `${prefix}/bin/python`, ...LONG_HOST_TIMEOUT]);
+      await system.start(
+        [...words, '--python', `${prefix}/bin/python`, ...LONG_HOST_TIMEOUT],
+        site.withUsers,
+      );
     else assertPrinted((await system.nbos(words)).stdout, here(step.shown));
   }
   const env = { ...process.env, PATH: `${prefix}/bin:${process.env['PATH']}` };
-  hub = spawn(`${prefix}/bin/python`, ['-m', 'jupyterhub'], { cwd: folder, env });
+  const [program, ...words] = [...site.withUsers, `${prefix}/bin/python`, '-m', 'jupyterhub'];
+  hub = spawn(program!, words, { cwd: folder, env });
   hub.stdout!.resume();
   hub.stderr!.on('data', (said) => (system.output = (system.output + said).slice(-4_000)));
   await system.untilAvailable(
@@ -88,8 +103,7 @@ test.before(async () => {
 test.after(async () => {
   await browser?.close();
   if (hub?.kill('SIGTERM')) await once(hub, 'exit');
-  await system.stop();
-  rmSync(folder, { recursive: true });
+  await site?.stop();
 });
 
 async function signIn(user: string, path: string): Promise<Page> {
@@ -127,7 +141,7 @@ testWithPart(
   missingExtensions,
   'the cells run, and one is undone from its menu',
   async () => {
-    writeFileSync(join(homeOf('ann'), 'a.ipynb'), notebookOf(['']));
+    put('ann', join(homeOf('ann'), 'a.ipynb'), notebookOf(['']));
     page = await signIn('ann', 'a.ipynb');
     for (const { code, shown } of cells.slice(0, 2)) await run(code, shown);
     await page.locator('.nbos-Indicator').getByText('on demand').waitFor();
@@ -161,7 +175,7 @@ testWithPart(test, missingExtensions, "an agent's cell is merged into the open t
 });
 
 testWithPart(test, missingExtensions, 'a page that was away gets the outputs', async () => {
-  const [begun, go] = [join(folder, 'begun'), join(folder, 'go')];
+  const [begun, go] = [join(homeOf('ann'), 'begun'), join(folder, 'go')];
   const code = `import os, time\nprint("be" + "gun")\nwhile not os.path.exists("${go}"): time.sleep(.1)\nprint("while", "away")\nopen("${begun}", "w").close()`;
   await run(code, 'begun');
   await choose(page, 'File', 'Save Notebook');
@@ -177,6 +191,21 @@ testWithPart(test, missingExtensions, 'a page that was away gets the outputs', a
   await page.getByText('while away').waitFor();
 });
 
+testWithPart(
+  test,
+  missingExtensions,
+  "kernels write as their user, and the hub's token signs nbos in",
+  async () => {
+    await run('open("mine.txt", "w").close(); print("it is", "made")', 'it is made');
+    assert.is(statSync(join(homeOf('ann'), 'mine.txt')).uid, ANN);
+    const env = { ...process.env, NBOS_URL: system.url, NBOS_TOKEN: `${SECRET}ann` };
+    const { stdout } = await promisify(execFile)(process.execPath, [system.program, 'kernels'], {
+      env,
+    });
+    assert.match(stdout, 'a.ipynb');
+  },
+);
+
 testWithPart(test, missingExtensions, 'a script runs as a job', async () => {
   writeFileSync(join(homeOf('ann'), 'train.py'), 'print("trained", 3)');
   await page.locator('.jp-DirListing-item').getByText('train.py').click({ button: 'right' });
@@ -191,8 +220,8 @@ testWithPart(
   'only a shared file is saved by the gateway, and never a stale one',
   async () => {
     const old = notebookOf(['old']);
-    for (const each of [homeOf('ann'), homeOf('bob'), join(folder, 'home/bob')])
-      writeFileSync(join(each, 'b.ipynb'), old);
+    for (const user of ['ann', 'bob']) put(user, join(homeOf(user), 'b.ipynb'), old);
+    put('bob', join(folder, 'home/bob/b.ipynb'), old);
     await page.close();
     await (await signIn('bob', 'b.ipynb')).close();
     const savesOfGateway = async (): Promise<number> => {

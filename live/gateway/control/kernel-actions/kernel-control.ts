@@ -4,6 +4,7 @@ import { NbosError } from '../../../../core/errors.ts';
 import { maxPossibleReplicas } from '../../../../core/kernels/replica-count.ts';
 import { newSession } from '../../../../core/state/session.ts';
 import { finishesWithin } from '../../../../util/async/with-timeout.ts';
+import { isExtensionKernelId } from '../../../protocol/api/extension-kernel-id.ts';
 import { JOB_SESSION_ID } from '../../../protocol/api/job-types.ts';
 import type {
   KernelMeta,
@@ -293,7 +294,9 @@ export class KernelControl implements KernelService {
     this.#options.onNamed(kernel);
     const { session } = kernel;
     const { need, gpuType, replicas } = meta;
-    const opened = { session, need, gpuType, replicas, onlyHost, forkOf };
+    // An extension server holds up a drain until its kernels have ended, as in a grading run.
+    const outlastsDrain = isExtensionKernelId(kernel.id) && !request.isJob ? true : undefined;
+    const opened = { session, need, gpuType, replicas, onlyHost, forkOf, outlastsDrain } as const;
     if (isDeferred) {
       // A host may take hours, and clients wait for a new kernel only for seconds. The kernel
       // therefore begins as an empty archived one, and its first cell asks for a host.

@@ -56,9 +56,9 @@ export class LinkedKernels {
     return Array.from(this.#kernels.values(), ({ id }) => id);
   }
 
-  /** Says what the kernels work on. nbgrader's directories end with the student and assignment. */
+  /** Says what the kernels work on. nbgrader's directories end as `autograded/ann/ps1`. */
   get labels(): string[] {
-    const tails = this.#kernels.values().map(({ cwd }) => cwd.split('/').slice(-2).join('/'));
+    const tails = this.#kernels.values().map(({ cwd }) => cwd.split('/').slice(-3).join('/'));
     return Array.from(new Set(tails), (tail) => `a kernel in ${tail}`);
   }
 

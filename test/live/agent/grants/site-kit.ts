@@ -72,11 +72,15 @@ export class Site {
     return this.make('site.json', 0, 0, 0o644, JSON.stringify(settings));
   }
 
-  async start(words: readonly string[]): Promise<void> {
+  /** The words before a command that lets it see the site's Unix users. */
+  get withUsers(): string[] {
     const binds = ['passwd', 'group', 'shadow'].map(
       (name) => `mount --bind "$0/${name}" /etc/${name}`,
     );
-    const script = `${binds.join(' && ')} && exec "$@"`;
+    return ['unshare', '--mount', 'sh', '-c', `${binds.join(' && ')} && exec "$@"`, this.folder];
+  }
+
+  async start(words: readonly string[]): Promise<void> {
     const port = words.includes('--restart-gateway') ? await findFreePort() : 0;
     const up = [
       'up',
@@ -87,7 +91,7 @@ export class Site {
       ...words,
       ...LONG_HOST_TIMEOUT,
     ];
-    await this.system.start(up, ['unshare', '--mount', 'sh', '-c', script, this.folder]);
+    await this.system.start(up, this.withUsers);
   }
 
   async admit(name: string): Promise<void> {
