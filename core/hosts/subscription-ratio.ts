@@ -89,6 +89,14 @@ export function sampleDemandRatio(state: SchedulerState): boolean {
   return scaling.limit > limit;
 }
 
+/** Whether a further sample would leave the samples as they are. */
+export function isDemandSteady(state: SchedulerState): boolean {
+  const { samples } = state.scaling;
+  if (samples.length < state.config.subscriptionSamples) return false;
+  const ratio = currentDemandRatio(state);
+  return samples.every((sample) => sample === ratio);
+}
+
 /**
  * The subscription limit: the mean of the sampled ratios of demanded to busy GPUs, clamped between
  * 1 and `maximum`. Without samples, the limit is `maximum`.

@@ -8,6 +8,12 @@ import { activeCell } from './kernel-and-replica-updates.ts';
 
 /** Breaks deadlocks in which cells wait while GPUs are idle. Runs once in each scaling round. */
 
+/** Whether work waits while GPUs are idle or nothing runs, so that a round could act. */
+export function mayBeDeadlocked({ queue, placementQueue, totals }: SchedulerState): boolean {
+  if (queue.size + placementQueue.size === 0) return false;
+  return totals.running === 0 || totals.provisionedGpuMillis > totals.allocatedGpuMillis;
+}
+
 /**
  * Lets waiting cells ignore the hosts' oversubscription limit, as many as the idle GPUs could
  * serve. The limit exists to make the cluster grow, so while no new host is booting, the limit must

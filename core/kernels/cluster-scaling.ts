@@ -5,7 +5,7 @@ import { cannotProvisionHosts, rentsHostsForStandbys } from '../hosts/hosts-of-a
 import { releaseHost } from '../hosts/lifecycle.ts';
 import { provision, totalHostCount, unpromisedWaitingGpuMillis } from '../hosts/provisioning.ts';
 import { hostTypeFits } from '../hosts/replica-admission.ts';
-import { sampleDemandRatio } from '../hosts/subscription-ratio.ts';
+import { isDemandSteady, sampleDemandRatio } from '../hosts/subscription-ratio.ts';
 import { askPolicyForHostRange } from '../policy-calls/policy-hooks.ts';
 import {
   markFleetDirty,
@@ -15,7 +15,11 @@ import {
 import type { Host } from '../state/host.ts';
 import { ZERO_RESOURCES } from '../state/resources.ts';
 import type { SchedulerState } from '../state/state.ts';
-import { breakStuckGpuDeadlock, waiveSubscriptionLimit } from './break-deadlocks.ts';
+import {
+  breakStuckGpuDeadlock,
+  mayBeDeadlocked,
+  waiveSubscriptionLimit,
+} from './break-deadlocks.ts';
 import { tryMigrateAllReplicas } from './drains.ts';
 
 /**
@@ -144,10 +148,13 @@ export function scaleCluster(state: SchedulerState): void {
 function wantsRound(state: SchedulerState): boolean {
   const isPredictive = state.config.scaling === 'predictive';
   const hasLimit = state.keepsKernels && !state.reserves;
-  // Without samples to take, a round only looks after waiting work.
-  const hasWork =
-    state.config.subscriptionSamples > 0 || state.queue.size + state.placementQueue.size > 0;
-  if (state.totals.sessionsOpen > 0 && (isPredictive || (hasLimit && hasWork))) return true;
+  if (state.totals.sessionsOpen > 0 && isPredictive) return true;
+  if (
+    state.totals.sessionsOpen > 0 &&
+    hasLimit &&
+    (mayBeDeadlocked(state) || !isDemandSteady(state))
+  )
+    return true;
   if (state.now < state.scaling.backOffUntil || active(state) < target(state)) return true;
   return isPredictive && state.up.length > upperLimit(state);
 }

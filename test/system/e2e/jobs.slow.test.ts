@@ -17,6 +17,7 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { shellEnvForJob } from '../../../cli/live/jobs/job-kernelspec-and-env.ts';
+import type { JournalLine, JournalSessionLine } from '../../../core/record/journal.ts';
 import { hostCpusAndMemory } from '../../../live/agent/gpu/read-host-ram-limit.ts';
 import type { JobStatus } from '../../../live/protocol/api/job-types.ts';
 import { testWithPart } from '../../support/skip.ts';
@@ -327,6 +328,30 @@ test('other users see no job, and a removed user leaves none', async () => {
   await system.json('/nbos/tokens/ann', { method: 'DELETE' });
   assert.is((await system.fetch(`/nbos/jobs/${id}`)).status, 404);
   assert.not(existsSync(join(system.data, 'gateway', 'job-logs', id)));
+});
+
+test('the journal has what a plan needs to queue a job, and its time limit as estimate', async () => {
+  const flags = '--gpus 1 --cpus 1 --time 7m --name planned'.split(' ');
+  assert.is((await nbos(['run', ...flags, '--', 'true']).ended).code, 0);
+  const text = await (await system.fetch('/nbos/journal')).text();
+  const lines: JournalLine[] = text
+    .trim()
+    .split('\n')
+    .map((line) => JSON.parse(line));
+  const named = lines.findLast((line) => line.t === 'session' && line.path.includes('planned'));
+  const { session, job } = named as JournalSessionLine;
+  const { cpus, timeMs, sharesGpu, jobsInLine, machine } = job!;
+  assert.equal([cpus, timeMs, sharesGpu, jobsInLine], [1, 420_000, false, 4]);
+  assert.is(machine.cpus, hostCpusAndMemory().cpus);
+  const estimates = lines.flatMap((line) =>
+    line.t === 'event' && line.event.kind === 'cell-submitted' && line.event.session === session
+      ? line.event.expectedMs
+      : [],
+  );
+  assert.equal(estimates, [420_000]);
+  const planned = await nbos('plan --target delay.p99<1h --policies shared --seeds 1'.split(' '))
+    .ended;
+  assert.match(planned.stdout, /^shared +1 /m, planned.stderr);
 });
 
 test.run();

@@ -32,7 +32,7 @@ const BELOW: Record<string, readonly string[]> = {
 
 /** What files of data need of core: words, sizes, options and columns, but no decisions. */
 const CORE_FOR_TRACES =
-  /^core\/(errors|number-text|state\/resources|hash|config\/.*|record\/.*)\.ts$/;
+  /^core\/(errors|number-text|state\/resources|hash|jobs\/recorded-job|config\/.*|record\/.*)\.ts$/;
 
 function folderOf(path: string): string {
   return path.split('/')[0]!;

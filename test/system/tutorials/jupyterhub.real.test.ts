@@ -51,7 +51,7 @@ c.JupyterHub.authenticator_class, c.DummyAuthenticator.password = 'dummy', '${SE
 c.Authenticator.allowed_users = {'ann', 'bob'}
 c.JupyterHub.api_tokens = {'${SECRET}ann': 'ann', '${SECRET}bob': 'bob'}
 homes = ${JSON.stringify({ ann: homeOf('ann'), bob: homeOf('bob') })}
-c.Spawner.pre_spawn_hook = lambda spawner: setattr(spawner, 'notebook_dir', homes[spawner.user.name])
+c.Spawner.pre_spawn_hook = lambda each: setattr(each, 'notebook_dir', homes[each.user.name])
 c.Spawner.cmd = ['${prefix}/bin/python', '-m', 'jupyterhub.singleuser']
 c.Spawner.args = ['--LabApp.extension_manager=readonly', '--LabApp.news_url=None']
 c.Spawner.http_timeout = 180
