@@ -331,7 +331,7 @@ test('other users see no job, and a removed user leaves none', async () => {
 });
 
 test('the journal has what a plan needs to queue a job, and its time limit as estimate', async () => {
-  const flags = '--gpus 1 --cpus 1 --time 7m --name planned'.split(' ');
+  const flags = '--gpus 1 --cpus 1 --time 7min --name planned'.split(' ');
   assert.is((await nbos(['run', ...flags, '--', 'true']).ended).code, 0);
   const text = await (await system.fetch('/nbos/journal')).text();
   const lines: JournalLine[] = text
@@ -342,7 +342,7 @@ test('the journal has what a plan needs to queue a job, and its time limit as es
   const { session, job } = named as JournalSessionLine;
   const { cpus, timeMs, sharesGpu, jobsInLine, machine } = job!;
   assert.equal([cpus, timeMs, sharesGpu, jobsInLine], [1, 420_000, false, 4]);
-  assert.is(machine.cpus, hostCpusAndMemory().cpus);
+  assert.is(machine.cpus, hostCpusAndMemory(false).cpus);
   const estimates = lines.flatMap((line) =>
     line.t === 'event' && line.event.kind === 'cell-submitted' && line.event.session === session
       ? line.event.expectedMs
