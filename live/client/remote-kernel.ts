@@ -141,6 +141,11 @@ export class RemoteKernel {
     return new RemoteKernel(client, id, '', { env: {}, successor }).close(true);
   }
 
+  /** Whether the connection was ever lost, so that the gateway may have dropped messages. */
+  get wasDisconnected(): boolean {
+    return this.#wasDisconnected;
+  }
+
   send(channel: Channel, given: JupyterMessage): void {
     const message = channel === 'stdin' ? this.#asAnswer(given) : given;
     const header = channel === 'shell' ? parseHeader(message.header) : undefined;

@@ -11,6 +11,8 @@ import { LONG_HOST_TIMEOUT, NO_POOL, System } from '../system/e2e/system.ts';
 import { type BenchResult, costRatio } from './bench.ts';
 import { cpuMs } from './process-tree.ts';
 
+const FEW = 15;
+const MANY = 200;
 const FIGURE_BYTES = 30_000;
 const LARGE_MB = 200;
 /** Half of the 2.5 GB that the append took when it parsed the whole notebook. */
@@ -70,7 +72,8 @@ export async function run(): Promise<BenchResult[] | string> {
     write(CELLS.tables, 3);
     await measure('python3', '-c', SIGN, path);
     await exec('--cells', 'all');
-    for (const count of [15, 200]) {
+    const ofFew = new Map<string, { value: number; peer: number }>();
+    for (const count of [FEW, MANY]) {
       let textS = 0;
       for (const [kind, code] of Object.entries(CELLS)) {
         console.error(`${count} cells with ${kind}`);
@@ -90,6 +93,13 @@ export async function run(): Promise<BenchResult[] | string> {
           less: true,
           note,
         });
+        const few = ofFew.getOrInsert(kind, { value, peer });
+        if (count === MANY) {
+          const [ours, theirs] = [value - few.value, peer - few.peer].map(
+            (seconds) => (1000 * seconds) / (MANY - FEW),
+          );
+          results.push(costRatio(`each further cell with ${kind}`, ours!, theirs!, 'ms', 2));
+        }
         if (kind === 'text') textS = value;
         else results.push(costRatio(`${count} cells: ${kind} against text`, value, textS, 's', 2));
       }

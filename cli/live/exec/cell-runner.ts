@@ -2,6 +2,7 @@ import { NbosError } from '../../../core/errors.ts';
 import type { AdminClient } from '../../../live/client/admin-client.ts';
 import { BatchedNotebookWriter } from '../../../live/client/exec/batched-writes.ts';
 import type { SelectedCell } from '../../../live/client/exec/cell-selection.ts';
+import { ExecConnection } from '../../../live/client/exec/exec-connection.ts';
 import type { NotebookWriter } from '../../../live/client/exec/notebook-writer.ts';
 import { SentCell, type SentCellOutcome } from '../../../live/client/exec/sent-cell.ts';
 import { isCellUnfinished } from '../../../live/client/stored-outputs.ts';
@@ -31,12 +32,14 @@ export class CellRunner {
   readonly #parts: RunnerParts;
   readonly #leaving: Promise<unknown>;
   readonly #batch: BatchedNotebookWriter;
+  readonly #connection: ExecConnection;
   #current: SentCell | undefined;
 
   constructor(parts: RunnerParts) {
     const { given, printer } = parts;
     this.#parts = parts;
     this.#batch = new BatchedNotebookWriter(parts.writer);
+    this.#connection = new ExecConnection(parts.client, parts.kernel);
     // After the first Ctrl-C no listener is left, so a second one ends this command.
     process.once('SIGINT', () => {
       this.isInterrupted = true;
@@ -57,16 +60,19 @@ export class CellRunner {
     const { client, kernel, printer, writer, writes } = this.#parts;
     const command = historyCommandOf(code)?.name;
     const isAppended = writes && place === undefined && command === undefined;
-    this.#current = new SentCell(client, kernel, id, printer);
+    const sent = new SentCell(client, kernel, id, printer);
+    this.#current = sent;
     if (isAppended || place !== undefined) await writer.expect({ id, code, place });
     const cellId = isAppended ? id : place?.id;
     const cell = { code, cellId, isFromFile: place !== undefined };
-    const outcome = await this.#current.run(cell, this.#leaving).catch((error: unknown) => {
-      printer.close();
-      if (!(error instanceof NbosError) || error.code !== 'gateway-unreachable') throw error;
-      const hint = `The cell may still run, so do not send it again. When the server is back: ${followLogsCommandText(kernel, id)}`;
-      throw new NbosError(error.code, error.message, hint);
-    });
+    const outcome = await sent
+      .run(this.#connection, cell, this.#leaving)
+      .catch((error: unknown) => {
+        printer.close();
+        if (!(error instanceof NbosError) || error.code !== 'gateway-unreachable') throw error;
+        const hint = `The cell may still run, so do not send it again. When the server is back: ${followLogsCommandText(kernel, id)}`;
+        throw new NbosError(error.code, error.message, hint);
+      });
     const result = buildCellResult(id, outcome, printer);
     if (result.hasExited) printer.note('exit() has ended the cell. The variables are kept.');
     if (writes && !isAppended && place === undefined)
@@ -76,13 +82,19 @@ export class CellRunner {
         'the next nbos exec or nbos logs --id after its end writes the cell to the file.',
       );
     const isBatched = place !== undefined && !isCellUnfinished(result) && command === undefined;
-    if (!isBatched) await this.finish();
-    await this.#written(isBatched ? this.#batch.add(result) : writer.update(result));
+    if (isBatched) {
+      const outputs = this.#connection.isUnbroken ? sent.outputsForFile() : undefined;
+      await this.#written(this.#batch.add(result, outputs));
+    } else {
+      await this.#written(this.#batch.flush());
+      await this.#written(writer.update(result));
+    }
     return result;
   }
 
   /** Writes the outputs that are not in the notebook yet. Call after the last cell. */
   finish(): Promise<void> {
+    this.#connection.close();
     return this.#written(this.#batch.flush());
   }
 

@@ -1,4 +1,5 @@
 import pLimit from 'p-limit';
+import type { OutputWithDisplayId } from '../../protocol/jupyter/output-collector.ts';
 import type { NotebookWriter } from './notebook-writer.ts';
 
 type OwnCell = Parameters<NotebookWriter['hold']>[0];
@@ -26,9 +27,12 @@ export class BatchedNotebookWriter {
     this.#writer = writer;
   }
 
-  /** @throws NbosError if the notebook cannot be written */
-  async add(cell: OwnCell): Promise<void> {
-    await this.#writer.hold(cell);
+  /**
+   * Without `outputs`, they are fetched from the gateway.
+   * @throws NbosError if the notebook cannot be written
+   */
+  async add(cell: OwnCell, outputs: readonly OutputWithDisplayId[] | undefined): Promise<void> {
+    await this.#writer.hold(cell, outputs);
     if (this.#unwritten.push(cell) >= MAX_CELLS || this.#hasFailed) return this.flush();
     this.#timer ??= setTimeout(() => {
       // The next `add` or `flush` tries again, and reports the failure.

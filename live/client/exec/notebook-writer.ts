@@ -19,12 +19,14 @@ import {
 } from './cells-appended-to-notebook.ts';
 import { countsByCellId, recordUndosInJournal } from './cells-since-restart.ts';
 import { type ExecutedCell, outputsForCell, updateDisplays } from './display-updates.ts';
+import type { JournalInbox } from './journal-inbox.ts';
 import type { SentCellOutcome } from './sent-cell.ts';
 import {
   type AppendedCellEntry,
   type ExecJournal,
   hasExecJournal,
   kernelsWithUnwrittenResults,
+  openJournalInbox,
   type SentCellEntry,
   withExecJournal,
 } from './sent-cells-journal.ts';
@@ -61,6 +63,7 @@ export class NotebookWriter {
   /** the execution counts of the kernel's recent cells, by the cells' ids in the notebook */
   #counts = new Map<string | undefined, number>();
   #trustAdvice: string | undefined;
+  #inbox: JournalInbox<SentCellEntry> | undefined;
 
   /** If `name` is undefined, the writer uses the notebook that is recorded in the journal. */
   constructor(
@@ -87,9 +90,12 @@ export class NotebookWriter {
     return file;
   }
 
-  /** Fetches a finished cell's outputs for a later `update`, before the gateway drops them. */
-  async hold({ id }: OwnCell): Promise<void> {
-    this.#held.set(id, await this.#outputsOf(id));
+  /**
+   * Keeps a finished cell's outputs for a later `update`. Without `outputs`, fetches them now,
+   * before the gateway drops them.
+   */
+  async hold({ id }: OwnCell, outputs: readonly OutputWithDisplayId[] | undefined): Promise<void> {
+    this.#held.set(id, outputs ?? (await this.#outputsOf(id)));
   }
 
   /** Undefined if the gateway no longer has the cell. */
@@ -103,11 +109,10 @@ export class NotebookWriter {
     );
   }
 
-  expect(cell: Omit<SentCellEntry, 'sentAt'>): Promise<void> {
-    return withExecJournal(this.#kernel, (journal) => {
-      journal.notebook = absoluteNotebookName(this.#name!);
-      journal.sent.push({ ...cell, sentAt: Date.now() });
-    });
+  /** Records a cell in the journal. Call before the cell is sent. */
+  async expect(cell: Omit<SentCellEntry, 'sentAt'>): Promise<void> {
+    this.#inbox ??= await openJournalInbox(this.#kernel, absoluteNotebookName(this.#name!));
+    this.#inbox.add({ ...cell, sentAt: Date.now() });
   }
 
   /**

@@ -15,6 +15,7 @@ export class RemainingNotebookCells {
   readonly #taken: SelectedCell[] = [];
   /** all non-empty code cells of the notebook, as last read */
   #known: SelectedCell[];
+  #notebook: NotebookJsonEditor;
   #hasChanged = false;
 
   /** @throws NbosError usage */
@@ -27,6 +28,7 @@ export class RemainingNotebookCells {
     this.#file = file;
     this.#isAll = choice === 'all';
     this.#note = onNote;
+    this.#notebook = notebook;
     this.#known = parseCellSelection(notebook, 'all', file.name);
     this.rest = parseCellSelection(notebook, choice, file.name);
   }
@@ -45,7 +47,10 @@ export class RemainingNotebookCells {
   /** Reads the notebook again and applies any edits to the queue. Call after each cell. */
   async reread(): Promise<void> {
     const { name } = this.#file;
-    const now = parseCellSelection(await this.#file.read(), 'all', name);
+    const notebook = await this.#file.read();
+    if (notebook === this.#notebook) return;
+    this.#notebook = notebook;
+    const now = parseCellSelection(notebook, 'all', name);
     if (isDeepStrictEqual(now, this.#known)) return;
     this.#known = now;
     this.#hasChanged = true;

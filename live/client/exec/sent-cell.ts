@@ -2,15 +2,21 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import type { CellRecord } from '../../protocol/api/admin-types.ts';
 import type { GuestReplyMetadata } from '../../protocol/jupyter/guest-client-metadata.ts';
-import { buildMessage, decodeUtf8, newHeader } from '../../protocol/jupyter/headers.ts';
-import { parseObject, readField } from '../../protocol/jupyter/json-fields.ts';
+import { decodeUtf8 } from '../../protocol/jupyter/headers.ts';
+import { parseObject } from '../../protocol/jupyter/json-fields.ts';
 import type { JupyterMessage } from '../../protocol/jupyter/message.ts';
-import { displayIdOf, type NotebookOutput } from '../../protocol/jupyter/output-collector.ts';
+import {
+  CellOutputCollector,
+  displayIdOf,
+  type NotebookOutput,
+  type OutputWithDisplayId,
+} from '../../protocol/jupyter/output-collector.ts';
 import { type OwnError, ownErrorIn } from '../../protocol/jupyter/own-errors.ts';
 import { parseDisplayNote } from '../../protocol/jupyter/user-notes.ts';
 import { WidgetProgressBarTracker } from '../../protocol/jupyter/widget-progress-bars.ts';
 import type { AdminClient } from '../admin-client.ts';
-import { RemoteKernel } from '../remote-kernel.ts';
+import { isCellUnfinished } from '../stored-outputs.ts';
+import type { ExecConnection } from './exec-connection.ts';
 
 /** How long the gateway may take to list a cell that was sent to it. */
 const MAX_ARRIVAL_MS = 20_000;
@@ -49,12 +55,14 @@ export class SentCell {
   readonly #sink: CellOutputSink;
   /** the latest content of each display that was updated, by display id */
   readonly #updated = new Map<string, NotebookOutput>();
+  readonly #collected = new CellOutputCollector();
   readonly #bars = new WidgetProgressBarTracker();
   #noticeLines: string[] = [];
   #reply: Record<string, unknown> | undefined;
   #guest: GuestReplyMetadata | undefined;
   #ownError: OwnError | undefined;
   #isIdle = false;
+  #hasEnded = false;
   #finish: (outcome: SentCellOutcome) => void = () => undefined;
 
   constructor(client: AdminClient, kernel: string, id: string, sink: CellOutputSink) {
@@ -69,31 +77,33 @@ export class SentCell {
    * keeps running.
    */
   async run(
+    connection: ExecConnection,
     { code, cellId, isFromFile }: CellToSend,
     leaving: Promise<unknown>,
   ): Promise<SentCellOutcome> {
-    const { promise: ended, resolve, reject: onLost } = Promise.withResolvers<SentCellOutcome>();
+    const { promise: ended, resolve } = Promise.withResolvers<SentCellOutcome>();
     this.#finish = resolve;
-    // A refused connection rejects `attach` too, which reports the error.
-    ended.catch(() => undefined);
-    const kernel = await RemoteKernel.attach(this.#client, this.#kernel, {
-      onMessage: (_channel, message, header) => this.#take(header.msg_type, message),
-      onLost,
+    await connection.execute({
+      id: this.#id,
+      // A failure of this cell must not cancel the cells that JupyterLab has queued behind it.
+      content: { code, silent: false, allow_stdin: false, stop_on_error: false },
+      metadata: { cellId, nbos: { notices: true, guest: true, isFromFile } },
+      onMessage: (type, message) => this.#take(type, message),
     });
     try {
-      const header = { ...newHeader('execute_request', kernel.session), msg_id: this.#id };
-      // A failure of this cell must not cancel the cells that JupyterLab has queued behind it.
-      const content = { code, silent: false, allow_stdin: false, stop_on_error: false };
-      const metadata = { cellId, nbos: { notices: true, guest: true, isFromFile } };
-      kernel.send('shell', buildMessage({ header, metadata, content }));
-      const outcome = await Promise.race([ended, leaving.then(() => undefined)]);
+      const outcome = await Promise.race([ended, connection.lost, leaving.then(() => undefined)]);
       if (outcome !== undefined) return outcome;
       const cell = await this.#arrived();
-      return cell.state === 'waiting' || cell.state === 'running' ? cell : await ended;
+      return isCellUnfinished(cell) ? cell : await Promise.race([ended, connection.lost]);
     } finally {
-      kernel.disconnect();
+      if (!this.#hasEnded) connection.close();
       for (const output of this.#updated.values()) this.#sink.add(output);
     }
+  }
+
+  /** The outputs that have arrived, as they belong in a notebook's file. */
+  outputsForFile(): OutputWithDisplayId[] {
+    return this.#collected.outputsForFile();
   }
 
   /** Interrupts this cell, or withdraws it if it waits. Another client's cell continues. */
@@ -116,7 +126,8 @@ export class SentCell {
   }
 
   #take(type: string, message: JupyterMessage): void {
-    if (readField(message.parent, 'msg_id') !== this.#id) return;
+    if (this.#hasEnded) return;
+    this.#collected.add(message);
     const content = parseObject(message.content);
     const bar = this.#bars.follow(type, message.content);
     const note = parseDisplayNote(message);
@@ -183,6 +194,7 @@ export class SentCell {
     for (const { source, data } of Array.isArray(payload) ? payload : [])
       if (source === 'page') this.#show('display_data', { data });
     this.#reply = undefined;
+    this.#hasEnded = true;
     this.#finish({
       state,
       count: typeof count === 'number' ? count : 0,

@@ -18,6 +18,7 @@ import {
 } from '../../../util/files/output.ts';
 import type { NotebookCell } from '../notebook/notebook-json-editor.ts';
 import { runningGatewaysFolder } from '../running-systems.ts';
+import { JournalInbox } from './journal-inbox.ts';
 
 /**
  * The state that `nbos exec` keeps on disk between commands: the cells that were sent to one
@@ -31,6 +32,11 @@ export interface ExecJournal {
   restarts?: number | undefined;
   /** cells that were sent, and whose results are not in the notebook yet */
   sent: SentCellEntry[];
+  /**
+   * The ids of the cells that the last command moved from the inbox to `sent`. If that command was
+   * killed before it deleted their files, these cells must not be moved again.
+   */
+  received?: string[];
   appended: AppendedCellEntry[];
   /**
    * For each undo: its own execution count, and the execution count whose state it restored. A
@@ -117,9 +123,11 @@ export function kernelsWithUnwrittenResults(notebook: string): string[] {
     return readdirSync(folder).flatMap((name) => {
       if (!name.endsWith('.json')) return [];
       try {
-        const journal = JSON.parse(readFileSync(join(folder, name), 'utf8')) as ExecJournal;
-        const hasSent = journal.notebook === notebook && journal.sent.length > 0;
-        return hasSent ? decodeURIComponent(basename(name, '.json')) : [];
+        const path = join(folder, name);
+        const journal = JSON.parse(readFileSync(path, 'utf8')) as ExecJournal;
+        if (journal.notebook !== notebook) return [];
+        receiveSentCells(journal, inboxOf(path));
+        return journal.sent.length > 0 ? decodeURIComponent(basename(name, '.json')) : [];
       } catch {
         // A damaged journal is reported when its own kernel is used.
         return [];
@@ -147,22 +155,53 @@ async function lockJournal(kernel: string): Promise<[string, () => Promise<void>
  */
 export async function withExecJournal(
   kernel: string,
-  use: (journal: ExecJournal) => Promise<void> | void,
+  use: (journal: ExecJournal, inbox: JournalInbox<SentCellEntry>) => Promise<void> | void,
 ): Promise<void> {
   const [path, unlock] = await lockJournal(kernel);
   try {
     const journal = readJournal(path);
+    const inbox = inboxOf(path);
+    const received = receiveSentCells(journal, inbox);
     try {
-      await use(journal);
+      await use(journal, inbox);
     } finally {
       for (const list of [journal.sent, journal.appended, journal.undos, journal.displays ?? []])
         list.splice(0, list.length - MAX_ENTRIES);
       dropLargeOutputs(journal);
       writeFileAtomicallySync(path, JSON.stringify(journal));
+      inbox.remove(received);
     }
   } finally {
     await unlock();
   }
+}
+
+/**
+ * Names the notebook in a kernel's journal, and returns the inbox for the cells that are sent next.
+ * @throws NbosError as `withExecJournal`
+ */
+export async function openJournalInbox(
+  kernel: string,
+  notebook: string,
+): Promise<JournalInbox<SentCellEntry>> {
+  let opened!: JournalInbox<SentCellEntry>;
+  await withExecJournal(kernel, (journal, inbox) => {
+    journal.notebook = notebook;
+    opened = inbox;
+  });
+  return opened;
+}
+
+function inboxOf(journalPath: string): JournalInbox<SentCellEntry> {
+  return new JournalInbox(`${journalPath}.sent`);
+}
+
+/** Adds the inbox's cells to the journal, and returns their ids. */
+function receiveSentCells(journal: ExecJournal, inbox: JournalInbox<SentCellEntry>): string[] {
+  const cells = inbox.read().sort((a, b) => a.sentAt - b.sentAt);
+  journal.sent.push(...cells.filter(({ id }) => !journal.received?.includes(id)));
+  journal.received = cells.map(({ id }) => id);
+  return journal.received;
 }
 
 /** Keeps the outputs of the latest cells that fit. */
@@ -196,7 +235,8 @@ function removeOld(folder: string): void {
     const path = join(folder, name);
     const changedMs = statSync(path, { throwIfNoEntry: false })?.mtimeMs ?? Date.now();
     if (Date.now() - changedMs < MAX_AGE_MS) continue;
-    for (const each of [path, `${path}.lock`]) rmSync(each, { recursive: true, force: true });
+    for (const each of [path, `${path}.lock`, inboxOf(path).folder])
+      rmSync(each, { recursive: true, force: true });
   }
 }
 

@@ -414,6 +414,20 @@ check('a save in JupyterLab during a cell is kept, also if the command has left'
   );
 });
 
+check('the next command writes the outputs of a --cells that was killed', async () => {
+  const name = 'killed.ipynb';
+  const gate = gateIn(top);
+  writeNotebook(name, ['print(1)', `print('begun')\n${gate.waits}\nprint(2)`, 'print(3)']);
+  const running = start(['exec', name, '--cells', 'all']);
+  await running.shows('begun');
+  running.child.kill('SIGKILL');
+  await running.ended;
+  gate.open();
+  const { status, stderr } = await nbos(['exec', name, 'pass']);
+  assert.equal([status, shownIn(name)], [0, ['1', '2', '']]);
+  assert.not.match(stderr, 'not written');
+});
+
 check('a shutdown writes the appended cells that have ended, and names the others', async () => {
   const name = 'afresh.ipynb';
   const detach = async (code: string): Promise<{ kernel: string; id: string }> =>

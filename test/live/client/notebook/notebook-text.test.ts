@@ -7,6 +7,8 @@ import { RedrawnLineFilter } from '../../../../cli/live/exec/redrawn-line-filter
 import {
   hasExecJournal,
   isCellInCurrentState,
+  kernelsWithUnwrittenResults,
+  openJournalInbox,
   withExecJournal,
 } from '../../../../live/client/exec/sent-cells-journal.ts';
 import {
@@ -76,6 +78,25 @@ test('an undo of an undo brings back the cells of the state that it returns to',
     [1, 2, 6],
     [1, 4],
   ]);
+});
+
+test('a journal takes each sent cell once, even if a command dies before it tidies up', async () => {
+  const top = mkdtempSync(join(tmpdir(), 'nbos-journal-'));
+  process.env['XDG_STATE_HOME'] = top;
+  try {
+    const inbox = await openJournalInbox('k', '/a.ipynb');
+    const cells = ['z', 'a'].map((id, sentAt) => ({ id, code: 'x', sentAt }));
+    for (const cell of cells) inbox.add(cell);
+    writeFileSync(join(inbox.folder, 'cut-off.json'), '');
+    assert.equal(kernelsWithUnwrittenResults('/a.ipynb'), ['k']);
+    await withExecJournal('k', ({ sent }) => assert.equal(sent.splice(0), cells));
+    assert.equal(inbox.read(), []);
+    inbox.add(cells[0]!);
+    assert.equal(kernelsWithUnwrittenResults('/a.ipynb'), []);
+    await withExecJournal('k', ({ sent }) => assert.equal(sent, []));
+  } finally {
+    rmSync(top, { recursive: true });
+  }
 });
 
 test('commands take turns with a journal, also where the state directory is closed', async () => {
