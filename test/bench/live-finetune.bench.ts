@@ -1,5 +1,6 @@
 import { spawn, spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
+import { writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -23,6 +24,9 @@ for start in range(0, 48, 8):
     optimizer.step()
     optimizer.zero_grad()
     losses.append(loss.item())`;
+/** This cell interrupts a save while another program writes to the disk. */
+const ON_BUSY_DISK = 'losses[-1], busy disk';
+const BUSY_FILE_BYTES = 256 << 20;
 const CELLS = {
   imports: `import numpy as np, pandas as pd, torch
 from transformers import DistilBertForSequenceClassification`,
@@ -38,9 +42,9 @@ losses = []`,
   'losses[-1]': 'losses[-1]',
   'frame.head()': 'frame.head()',
   'second training': TRAIN,
-  'losses[-1] again': 'losses[-1]',
+  [ON_BUSY_DISK]: 'losses[-1]',
 };
-const LOOKS = ['losses[-1]', 'frame.head()', 'losses[-1] again'];
+const LOOKS = ['losses[-1]', 'frame.head()', ON_BUSY_DISK];
 
 type Costs = Record<string, { waitMs: number; cpuMs: number }>;
 
@@ -91,15 +95,34 @@ function resultsOf(ours: readonly Costs[], plain: readonly Costs[]): BenchResult
   ];
 }
 
-async function costsOf(pid: number, run: (code: string) => Promise<unknown>): Promise<Costs> {
+/** Writes and syncs a large file again and again, until the returned function is called. */
+function keepDiskBusy(folder: string): () => Promise<void> {
+  const content = Buffer.alloc(BUSY_FILE_BYTES, 1);
+  let isStopped = false;
+  const writing = (async () => {
+    while (!isStopped) await writeFile(join(folder, 'busy'), content, { flush: true });
+  })();
+  return () => {
+    isStopped = true;
+    return writing;
+  };
+}
+
+async function costsOf(
+  pid: number,
+  folder: string,
+  run: (code: string) => Promise<unknown>,
+): Promise<Costs> {
   const costs: Costs = {};
   await untilQuiet(pid);
   for (const [name, code] of Object.entries(CELLS)) {
+    const stopWriting = name === ON_BUSY_DISK ? keepDiskBusy(folder) : undefined;
     await sleep(THINK_MS);
     const cpuBefore = cpuMs(pid);
     const from = performance.now();
     await run(code);
     costs[name] = { waitMs: performance.now() - from, cpuMs: cpuMs(pid) - cpuBefore };
+    await stopWriting?.();
   }
   return costs;
 }
@@ -111,7 +134,7 @@ async function onPlainKernel(cwd: string): Promise<Costs> {
     pid = child.pid!;
     return () => void child.kill('SIGKILL');
   });
-  return costsOf(pid, (code) => kernel.execute(code)).finally(() => kernel.stop());
+  return costsOf(pid, cwd, (code) => kernel.execute(code)).finally(() => kernel.stop());
 }
 
 async function onSystem(workspace: string): Promise<Costs> {
@@ -127,7 +150,7 @@ async function onSystem(workspace: string): Promise<Costs> {
   try {
     const { client } = await system.notebook({});
     await client.run('pass');
-    return await costsOf((await system.status()).gateway.pid, async (code) => {
+    return await costsOf((await system.status()).gateway.pid, workspace, async (code) => {
       const { reply } = await client.run(code, { limitMs: CELL_MS, metadata: { cellId: 'a' } });
       if (reply['status'] !== 'ok') throw new Error(`${code}: ${reply['evalue']}`);
     });

@@ -5,6 +5,8 @@ Usage: put_off_cases.py FOLDER SEED. Prints one JSON object of counts.
 
 from __future__ import annotations
 
+import contextlib
+import errno
 import gc
 import io
 import itertools
@@ -14,12 +16,13 @@ import os
 import pickle
 import random
 import sys
+import threading
 from unittest import mock
 
 from state_side import Side  # Must come first: it finds the helper.
 
 from nbos_helper.budget import Limit, PutOff
-from nbos_helper.buffers import blobs, hashing
+from nbos_helper.buffers import blobs, hashing, write_back
 from nbos_helper.buffers.tracker import BufferTracker
 from nbos_helper.kernel import HELPER
 from nbos_helper.namespace.capture import capture
@@ -178,9 +181,32 @@ def short_pauses(folder: str) -> dict:
     return {'pauses': pauses, 'spooledArrays': most_bytes / 2 ** 22}
 
 
+def busy_disk(folder: str) -> None:
+    """A capture gives way while the disk holds it up. The next one learns of the disk's error."""
+    kernel, is_held_up, may_go_on = Kernel(folder), threading.Event(), threading.Event()
+    kernel.run('import numpy as np; a = np.arange(2. ** 16)')
+
+    def fail_later(descriptor: int) -> None:
+        is_held_up.set()
+        assert threading.current_thread() is not threading.main_thread()
+        may_go_on.wait()
+        raise OSError(errno.EIO, 'late')
+
+    limits = {'limit': Limit(-1, is_awaited=is_held_up.is_set)}
+    with mock.patch.object(write_back, 'start_writing', fail_later), contextlib.suppress(PutOff):
+        capture(kernel.side.names, None, kernel.side.registry, kernel.tracker, limits)
+    assert is_held_up.is_set() and os.listdir(kernel.spool)
+    may_go_on.set()
+    with contextlib.suppress(OSError):
+        kernel.save(math.inf)
+        raise AssertionError('the error of the disk was lost')
+    assert os.listdir(kernel.spool) == [], 'a damaged file is left in the spool'
+
+
 if __name__ == '__main__':
     root, seed = sys.argv[1:]
     changes_seen_by_witness(os.path.join(root, 'witness'))
+    busy_disk(os.path.join(root, 'busy'))
     counts = {'putOff': random_changes(os.path.join(root, 'random'), random.Random(int(seed))),
               'readsLargeMemos': reads_large_memos(), **short_pauses(os.path.join(root, 'pauses'))}
     print(json.dumps(counts))

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import base64
 import contextlib
-import ctypes
 import errno
 import hashlib
 import hmac
@@ -16,18 +15,16 @@ from typing import IO
 
 from ..budget import BUDGET, PutOff
 from ..kernel import CROWDED_INLINE_BYTES, HELPER, INLINE_BYTES
-from .maps import LIBC, map_blob
+from .maps import map_blob
 from .sparse import append
+from .write_back import write_back
 
 CHUNK_BYTES = 1 << 20
 # What waits in memory for the disk holds up the syncs of every other file of that disk.
 MOST_UNSYNCED_BYTES = 4 << 20
-# SYNC_FILE_RANGE_WAIT_BEFORE and SYNC_FILE_RANGE_WRITE
-WAIT_THEN_WRITE = 1 | 2
 # Deleting a file of gigabytes at once cannot be interrupted, so it is shortened in such steps.
 DELETED_BYTES = 32 << 20
 PART = '.part'
-UNSUPPORTED = (errno.ENOSYS, errno.EPERM, errno.EINVAL, errno.ESPIPE, errno.EOPNOTSUPP)
 
 
 class BlobRefused(Exception):
@@ -246,18 +243,6 @@ def write_all(file, content):
         BUDGET.check()
         if len(left) > 0:
             write_back(file)
-
-
-def write_back(file: IO[bytes]) -> None:
-    """Has the disk take what was written, while this thread goes on. The agent syncs the file."""
-    if hasattr(LIBC, 'sync_file_range'):
-        whole = ctypes.c_int64(0)
-        if LIBC.sync_file_range(file.fileno(), whole, whole, WAIT_THEN_WRITE) == 0:
-            return
-        number = ctypes.get_errno()
-        if number not in UNSUPPORTED:
-            raise OSError(number, os.strerror(number))
-    getattr(os, 'fdatasync', os.fsync)(file.fileno())
 
 
 def open_private(path, flags):
