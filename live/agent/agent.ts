@@ -217,7 +217,8 @@ class RunningAgent implements Agent {
     this.#ticker = new Ticker({
       limits: this.#limits,
       tick: (lateMs) => this.#tick(lateMs),
-      isBusy: () => replicas.isBusy || guard.isBusy || saver?.isBusy === true,
+      isBusy: () =>
+        replicas.isBusy || guard.isBusy || saver?.isBusy === true || saver?.isSaveNear === true,
     });
     this.#ticker.wake();
     this.#heartbeats = new PeriodicTimer(this.#limits.hostBeatMs, () => this.#heartbeat());

@@ -1,5 +1,16 @@
 import { constants } from 'node:fs';
-import { access, link, mkdir, open, readdir, rename, rm, rmdir, stat } from 'node:fs/promises';
+import {
+  access,
+  link,
+  mkdir,
+  open,
+  readdir,
+  rename,
+  rm,
+  rmdir,
+  stat,
+  unlink,
+} from 'node:fs/promises';
 import { dirname, join, relative, resolve, sep } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
 import { succeeds } from '../../util/async/succeeds.ts';
@@ -55,7 +66,7 @@ export class FileStore implements ObjectStore {
       } finally {
         // Always delete the temporary file. Even rename() leaves it in place if the source and the
         // target are hard links to the same file.
-        await rm(part, { force: true });
+        await unlink(part).catch(absent);
       }
       await syncFolder(dirname(path));
       return true;
@@ -100,7 +111,7 @@ export class FileStore implements ObjectStore {
     return this.#told(async () => {
       for (const key of keys) {
         const path = this.#path(key);
-        await rm(path, { force: true });
+        await unlink(path).catch(absent);
         await this.#removeEmpty(dirname(path));
       }
     });
@@ -151,11 +162,9 @@ export class FileStore implements ObjectStore {
 
   async #removeEmpty(path: string): Promise<void> {
     for (let at = path; at.length > this.#root.length; at = dirname(at)) {
-      this.#folders.delete(at);
-      const left = await readdir(at).catch(() => undefined);
-      if (left === undefined || left.length > 0) return;
-      // rmdir fails harmlessly if the directory has gained an entry meanwhile.
+      // rmdir fails harmlessly if the directory has entries.
       if (!(await succeeds(rmdir(at)))) return;
+      this.#folders.delete(at);
     }
   }
 

@@ -66,7 +66,6 @@ export class RaftGroupMember {
   #lastSnapshotBytes = 0;
   #pumping = false;
   #stopped = false;
-  #commitTicks = 0;
   #freshTicks: number;
   #toldLostQuorum = false;
   #write: Promise<void> = Promise.resolve();
@@ -163,7 +162,10 @@ export class RaftGroupMember {
   }
 
   get isBusy(): boolean {
-    return !this.node.resting || this.#freshTicks + this.#commitTicks > 0 || this.#proposals.isBusy;
+    const { resting, role, config } = this.node;
+    // A leader without peers has no heartbeats to send, and no election to fear.
+    const isAlone = role === 'leader' && allMemberIds(config).length === 1;
+    return !(resting || isAlone) || this.#freshTicks > 0 || this.#proposals.isBusy;
   }
 
   tick(): void {
@@ -176,7 +178,6 @@ export class RaftGroupMember {
     }
     this.#proposals.tick();
     this.#noticeLostQuorum();
-    if (this.#commitTicks > 0 && --this.#commitTicks === 0) this.#writeCommit();
   }
 
   #standAfresh(): void {
@@ -259,7 +260,6 @@ export class RaftGroupMember {
 
   /** Stops the group and keeps its log. Resolves when no write is pending. */
   async stop(): Promise<void> {
-    if (!this.#stopped && !this.#pumping && this.#commitTicks > 0) this.#writeCommit();
     this.#end(replicaStoppedError(this.kernel, 'it was stopped'));
     await this.#write.catch(() => undefined);
   }
@@ -322,10 +322,9 @@ export class RaftGroupMember {
     for (const entry of ready.entries) this.#learn(entry);
     if (ready.mustSync) {
       await this.#toDisk(storedUpdateOf(ready, ready.hardState ?? this.#storage.hardState()));
-      if (this.#stopped) return true;
-      this.#commitTicks = 0;
-    } else if (ready.hardState !== undefined && this.#commitTicks === 0)
-      this.#commitTicks = this.#options.limits.commitTicks;
+    } else if (ready.hardState !== undefined)
+      // Only the commit index has changed. Losing it just delays a restart briefly.
+      await this.#toDisk({ hardState: ready.hardState, mustSync: false });
     const parsed = ready.committed.some(isLarge) ? await largeEntries(ready.committed) : undefined;
     const data = ready.snapshot && (await parseSnapshotData(this.kernel, ready.snapshot.data));
     if (this.#stopped) return true;
@@ -345,22 +344,6 @@ export class RaftGroupMember {
   #toDisk(update: RaftLogUpdate): Promise<void> {
     this.#write = this.#options.store.write(this.kernel, update);
     return this.#write;
-  }
-
-  /** Writes only the commit index, without a sync: losing it just delays a restart briefly. */
-  #writeCommit(): void {
-    if (this.#pumping) {
-      this.#commitTicks = 1;
-      return;
-    }
-    this.#pumping = true;
-    this.#commitTicks = 0;
-    this.#toDisk({ hardState: this.#storage.hardState(), mustSync: false })
-      .catch((error: unknown) => this.#fail(error))
-      .finally(() => {
-        this.#pumping = false;
-        this.#pump();
-      });
   }
 
   #send(messages: readonly RaftMessage[]): void {

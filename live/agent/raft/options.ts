@@ -28,8 +28,6 @@ const LOG = {
   mostEntryBytes: 16_777_216,
   /** Entries that compaction keeps for lagging replicas. */
   keptEntries: 64,
-  /** Ticks until an otherwise idle log writes its commit index. */
-  commitTicks: 4,
 } as const;
 
 const DEFAULTS = limitDefaultsOf(LOG);

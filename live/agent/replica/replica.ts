@@ -572,6 +572,7 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
       this.#group.isBusy ||
       this.#supervisor.isBusy ||
       this.#notifier.isBusy ||
+      this.#changes.isBusy ||
       this.#verifier.isBusy
     );
   }

@@ -213,7 +213,7 @@ export class SavedStateVerifier {
   }
 
   tick(): void {
-    const { now, process, cellPhase, kernel, log } = this.#deps;
+    const { now, process, group, cellPhase, kernel, log } = this.#deps;
     const [state, work] = [this.#state, this.#work];
     if (state.kind === 'running') {
       state.temporary?.tick();
@@ -224,7 +224,9 @@ export class SavedStateVerifier {
       // differ from the saved ones.
       if (process.state !== 'ready' || this.#isPinnedBy('lag')) return;
       if (this.#isPinnedBy('activity') && !this.#deps.changes.isQuiet) return;
-      runInBackground(log, 'verification failed', this.#start(work, false), { kernel });
+      if (group.members.length === 1 && !this.#isTemporaryDue(work))
+        work.dueAt = this.#nextTryAt(work);
+      else runInBackground(log, 'verification failed', this.#start(work, false), { kernel });
     }
   }
 
@@ -453,10 +455,14 @@ export class SavedStateVerifier {
     throw new NbosError('kernel-failed', 'the helper did not start in a second process');
   }
 
+  #isTemporaryDue({ isRequested = false, changedAt }: Originals): boolean {
+    return isRequested || this.#deps.now() - changedAt >= this.#deps.limits.verifyIdleMs;
+  }
+
   /** Whether a temporary process is due in the background and fits. Updates `lacksMemory`. */
   #admitsTemporary(originals: Originals): boolean {
-    const { memory, process, table, limits, now } = this.#deps;
-    if (!originals.isRequested && now() - originals.changedAt < limits.verifyIdleMs) return false;
+    const { memory, process, table } = this.#deps;
+    if (!this.#isTemporaryDue(originals)) return false;
     const originalMb = process.memoryMb() ?? 0;
     // Some libraries copy their buffers, so work that nobody has asked for needs room for that.
     const mb = Math.max(this.sizeMb(originalMb), originals.isRequested ? 0 : originalMb);

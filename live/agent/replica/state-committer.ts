@@ -16,6 +16,7 @@ import {
 import { fileBlobsOf, mergeDeltas } from '../../protocol/log/state-delta.ts';
 import { diskOrMemoryPins } from '../../protocol/log/state-loss-texts.ts';
 import type { KernelRuntime } from '../kernel/runtime.ts';
+import { AGENT_LIMITS } from '../limits.ts';
 import type { RaftGroupMember } from '../raft/group.ts';
 import type { Logger } from '../raft/options.ts';
 import type { SupervisedProcess } from '../supervisor/supervised-process.ts';
@@ -87,6 +88,8 @@ export class StateCommitter {
   #failures = 0;
   #lastCollect: KernelRuntime['lastCollect'];
   #at: number | undefined;
+  /** When the first check after the last cell falls due. */
+  #firstCheckAt = 0;
   #asking = false;
   /** The last process for which `tick` has looked whether the log's pins are its own. */
   #checkedIn = 0;
@@ -106,6 +109,12 @@ export class StateCommitter {
     const { generation } = this.#deps.process;
     this.#unconfirmed = this.#unconfirmed.filter((each) => each.generation === generation);
     return this.#unconfirmed;
+  }
+
+  /** Whether the first check after a cell falls due before the host's next heartbeat. */
+  get isBusy(): boolean {
+    const leftMs = this.#firstCheckAt - this.#deps.now();
+    return leftMs > 0 && leftMs <= AGENT_LIMITS.hostBeatMs;
   }
 
   /** Whether the process has reported changes that are not in the log. */
@@ -163,6 +172,7 @@ export class StateCommitter {
     this.#wasCostly = false;
     const { now, limits, log, kernel } = this.#deps;
     this.#at = now() + limits.collectAfterMs;
+    this.#firstCheckAt = this.#at;
     const own = this.#pending().find(({ postponed }) => postponed === 'until-end');
     if (own === undefined) return;
     own.postponed = 'sendable';

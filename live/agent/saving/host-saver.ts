@@ -62,6 +62,13 @@ export class HostStoreSaver {
     return this.#running > 0;
   }
 
+  /** Whether a save falls due before the host's next heartbeat. */
+  get isSaveNear(): boolean {
+    const now = this.#deps.now();
+    const then = now + AGENT_LIMITS.hostBeatMs;
+    return this.#kernels.values().some((kernel) => kernel.isDue(then) && !kernel.isDue(now));
+  }
+
   /** How often the store was found to have lost kernel state. */
   get losses(): number {
     return this.#losses;
