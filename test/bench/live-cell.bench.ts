@@ -7,6 +7,7 @@ import type { NotebookClient } from '../system/e2e/notebook-client.ts';
 import { NotebookClient as Client } from '../system/e2e/notebook-client.ts';
 import { System } from '../system/e2e/system.ts';
 import { type BenchResult, median, RELEASE_LIMIT } from './bench.ts';
+import { cellCpu } from './cell-cpu.ts';
 import { BareKernel, fsyncMs, hasModule, PYTHON, percentile, StockServer } from './live-peers.ts';
 
 const ROUNDS = 10;
@@ -17,12 +18,22 @@ const RELEASE = join(PROJECT_ROOT, '.cache/release/dist/cli/main.js');
 
 /**
  * One cell through gateway, log and quorum, beside a client that does nothing but ZMQ and beside a
- * stock server; all on the same interpreter, in turns.
+ * stock server; all on the same interpreter, in turns. `NBOS_BENCH_ONLY=cpu` measures only the CPU
+ * time of a cell.
  */
 export async function run(): Promise<BenchResult[] | string> {
   if (!hasModule('ipykernel')) return `${PYTHON} has no ipykernel; NBOS_BENCH_PYTHON names another`;
-  const system = await System.up(['--python', PYTHON]);
   const stock = hasModule('jupyter_server') ? await StockServer.start() : undefined;
+  try {
+    const cpu = stock === undefined ? [] : await cellCpu(stock);
+    return process.env['NBOS_BENCH_ONLY'] === 'cpu' ? cpu : [...cpu, ...(await waits(stock))];
+  } finally {
+    stock?.stop();
+  }
+}
+
+async function waits(stock: StockServer | undefined): Promise<BenchResult[]> {
+  const system = await System.up(['--python', PYTHON]);
   const { kernel: bare } = await BareKernel.start();
   try {
     const results = await latencies(system, bare, stock);
@@ -34,7 +45,6 @@ export async function run(): Promise<BenchResult[] | string> {
     return results;
   } finally {
     await bare.stop();
-    stock?.stop();
     await system.stop();
   }
 }

@@ -69,7 +69,7 @@ class HelperState:
         self.unsent = None
         # Units that the last delta has dropped: its record may never reach the log.
         self.dropped = []
-        # Whether the last record looked at all names and nothing has run since.
+        # Whether the last record looked at all names, and only plain cells have run since.
         self.verified = False
         # Whether something else than a cell's own code may have run since: comms, threads.
         self.foreign = False

@@ -55,6 +55,8 @@ class BufferTracker:
         self.known = {}
         # False makes `hashes` read every buffer, whatever its pages say.
         self.trusts_pages = True
+        # Whether any buffer has been in memory that other processes can write.
+        self.has_shared_memory = False
         self.hashers = Hashers()
         # Needed because the hashing threads also write-protect buffers; see `watch`.
         self.lock = threading.RLock()
@@ -170,6 +172,7 @@ class BufferTracker:
         stamp = stamp_behind(known.start, known.end) if is_due else None
         known.refusals = known.refusals + 1 if stamp is None else 0
         if stamp is None:
+            self.has_shared_memory = True
             raise OSError('shared memory, or a file whose changes cannot be seen')
         return stamp
 

@@ -28,6 +28,7 @@ from ..naming import is_importable, is_made_by_hand, type_name
 from ..pickling.pickler import dump_roots
 from ..pickling.tensors import LIVE_GRAPH
 from ..wire import ClassContent
+from .registry import HIDDEN_NAMES
 
 SKELETON_FORMAT = 1
 # A patch for a skeleton, which is the first of the unit's buffers.
@@ -54,11 +55,13 @@ def roots_of_namespace(run):
     names = registry.unnumbered.of(run.user_ns)
     # One call in C reads all values, so that no thread of the user runs in between.
     values = list(map(run.user_ns.get, names, itertools.repeat(DELETED)))
-    found = {
-        name: value for name, value in zip(names, values)
-        if value is not DELETED and name not in excluded and name not in run.aliases
-        and registry.carries(name, value)
-    }
+    exists = map(operator.is_not, values, itertools.repeat(DELETED))
+    found = dict(itertools.compress(zip(names, values), exists))
+    # A test of each name in Python would cost a millisecond for a thousand variables.
+    hidden = [name for name in HIDDEN_NAMES
+              if name in found and not registry.carries(name, found[name])]
+    for name in (*hidden, *excluded, *run.aliases):
+        found.pop(name, None)
     out = run.user_ns.get('Out')
     if isinstance(out, dict):
         out = out.copy()

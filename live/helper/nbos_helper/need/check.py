@@ -65,18 +65,27 @@ def is_mistyped(text: str) -> bool:
 
 
 def check_shell(text: str) -> None:
-    shell = HELPER.shell
     if len(text) > READ_CHARACTERS:
         raise MayUseGpu('it is too long to check')
     for name in ACCELERATORS:
         if name in sys.modules:
             raise MayUseGpu(f'{name} is loaded')
+    if rewrites_cells():
+        raise MayUseGpu('an extension of IPython rewrites cells')
+    if is_debugging():
+        raise MayUseGpu('the debugger is on')
+
+
+def rewrites_cells() -> bool:
+    shell = HELPER.shell
     rewriters = (*shell.input_transformers_cleanup, *shell.input_transformers_post,
                  *shell.input_transformer_manager.line_transforms, *shell.ast_transformers)
-    if shell.autocall or not all(map(is_kernels, rewriters)):
-        raise MayUseGpu('an extension of IPython rewrites cells')
-    if shell.call_pdb or getattr(getattr(HELPER.kernel, 'debugger', None), 'is_started', False):
-        raise MayUseGpu('the debugger is on')
+    return bool(shell.autocall) or not all(map(is_kernels, rewriters))
+
+
+def is_debugging() -> bool:
+    debugger = getattr(HELPER.kernel, 'debugger', None)
+    return bool(HELPER.shell.call_pdb or getattr(debugger, 'is_started', False))
 
 
 def with_explicit_magic(text: str) -> str:

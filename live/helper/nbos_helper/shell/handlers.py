@@ -49,6 +49,7 @@ from .losses import Losses, mark_told, take_given
 from .magics import add_magics, code_without_hints
 from ..pickling.addresses import note_source
 from ..packages import search_user_site
+from .plain_cells import PLAIN
 from .preloading import end_preloading, handle_preload
 from .probes import run_probes
 from .progress import load_progress
@@ -129,6 +130,7 @@ def handle_setup(content):
         run_probes()
         remember_start()
         remember_before()
+        PLAIN.start()
     return {
         'python': platform.python_version(),
         'platform': '%s-%s' % (sys.platform, platform.machine()),
@@ -191,6 +193,7 @@ def handle_collect(content):
 def handle_apply(update: dict) -> dict:
     if not end_preloading(update['units']):
         return {'failed': [], 'outdated': ['the preloaded imports']}
+    PLAIN.forget()
     LoadGuard.is_standby = bool(update.get('isStandby'))
     with lent_for(update):
         result = apply_update(update)
@@ -346,6 +349,8 @@ def wrap_do_execute(original):
                 watch_preloaded()
                 look_before(code)
             note_source(code)
+            expressions = kwargs.get('user_expressions', args[3:4] and args[3])
+            PLAIN.begin_cell(code, reached is not ALL_NAMES and not expressions)
             REGISTRY.release_held()
             begin_cell(cell['record'])
             with contextlib.suppress(Exception):
@@ -358,8 +363,11 @@ def wrap_do_execute(original):
                 lambda: take_over(code, cell) or original(*args, **kwargs))
             reply = without_exit_error(reply)
         Changes.is_put_off = True
+        # Showing an error calls much other code, and frees the frames of the previous one.
+        if not is_recorded or reply['status'] != 'ok':
+            PLAIN.forget()
         if is_recorded:
-            Changes.is_due |= any(mark in code for mark in '(.@')
+            Changes.is_due |= not PLAIN.is_running and any(mark in code for mark in '(.@')
             with losing(MAY_LOSE_SETTINGS):
                 follow_cell('' if cell.get('isStopped') else code, reply)
             with noting('the GPU could not be checked after this cell'):
@@ -414,6 +422,16 @@ def marks_debugging(original: Callable[..., object]) -> Callable[..., object]:
         finally:
             if parent['content'].get('command') in CHANGING_DEBUG_COMMANDS:
                 HELPER.foreign, HELPER.verified = True, False
+
+    return handler
+
+
+def marks_inspecting(original: Callable[..., object]) -> Callable[..., object]:
+    """Completion and help may call a property or `__dir__` of the user's objects."""
+
+    def handler(stream: object, ident: object, parent: dict) -> object:
+        PLAIN.forget()
+        return original(stream, ident, parent)
 
     return handler
 
@@ -473,6 +491,8 @@ def install():
     for kind in ('comm_open', 'comm_msg', 'comm_close'):
         if kind in shell:
             shell[kind] = marks_foreign(shell[kind])
+    for kind in ('complete_request', 'inspect_request'):
+        shell[kind] = marks_inspecting(shell[kind])
     if 'debug_request' in control:
         control['debug_request'] = marks_debugging(control['debug_request'])
     kernel.session.msg_header = marks_prompts(kernel.session.msg_header)

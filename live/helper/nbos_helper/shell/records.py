@@ -42,6 +42,7 @@ from .backlog import BACKLOG, names_of
 from .leftovers import leftover_fields
 from .losses import Losses, after_loading, keep_untold, unit_if_changed
 from .pins import Pin, caveat_pins, find_pins
+from .plain_cells import PLAIN
 from .progress import refusing_imports
 from ..process.set_up import capture_set_up, forget_set_up, repeat_set_up
 from ..process.streams import put_streams
@@ -89,8 +90,10 @@ def capture_delta(reached, copies, goes_on=False, limit=None):
         reached = ALL_NAMES
     # Before the capture, so that the mark of a callback that ends meanwhile stays.
     was_foreign = HELPER.foreign
-    HELPER.verified, HELPER.foreign = reached is ALL_NAMES, False
+    HELPER.verified = reached is ALL_NAMES or HELPER.verified and PLAIN.is_running
+    HELPER.foreign = False
     if reached is ALL_NAMES:
+        PLAIN.begin_check()
         SHORTAGE.clear()
     REGISTRY.loaded_places.clear()
     limits = {'quotaBytes': HELPER.quota_bytes, 'excluded': HELPER.excluded,
@@ -328,10 +331,10 @@ def forget_captured():
 def collect_record(is_flush: bool = False, limit: Limit | None = None) -> dict | None:
     """The name or the text of a record of what changed while nothing ran, None for nothing.
 
-    Free when the last record looked at everything and nothing has run since. Only in a pause, which
-    has a `limit`, or with `is_flush` does it look at units on cards that no cell has named. Only
-    with `is_flush` does it look at large state on cards that lags. If `limit` ends the capture,
-    there is no record.
+    Free when the last record looked at everything and nothing has run since; in a pause, which has
+    a `limit`, also after plain cells. Only in a pause or with `is_flush` does it look at units on
+    cards that no cell has named. Only with `is_flush` does it look at large state on cards that
+    lags. If `limit` ends the capture, there is no record.
     """
     Background.look(REGISTRY.idle_workers)
     CARDS.look(may_have_tried=HELPER.foreign)
@@ -339,6 +342,9 @@ def collect_record(is_flush: bool = False, limit: Limit | None = None) -> dict |
     with noting('changes to modules and packages could not be looked for'):
         has_drifted = Drift.look()
     HELPER.verified &= not (has_drifted or SHORTAGE.has_eased())
+    if PLAIN.have_run and HELPER.verified:
+        may_skip = limit is not None and not (is_flush or TRACKER.has_shared_memory)
+        HELPER.verified = may_skip and PLAIN.keep_check()
     is_known = HELPER.verified and not HELPER.foreign and HELPER.unsent is None
     is_pause, unchecked = limit is not None, set(BACKLOG.unchecked)
     is_behind = bool(BACKLOG.cells or is_flush and unchecked or is_pause and BACKLOG.can_check())
