@@ -11,8 +11,8 @@ import { cpuMs, ownCpuMs, untilQuiet } from './process-tree.ts';
 
 const PYTHON = join(PROJECT_ROOT, '.cache', 'libraries', 'bin', 'python');
 const IMPORTS = 'import torch, transformers\nfrom transformers import AutoModel, AutoTokenizer';
-/** A call makes the helper check the libraries. A shown result is also saved, as `Out[n]`. */
-const CELLS = { pass: 'pass', call: 'x = len([])', shown: 'len([])' };
+/** A method makes the helper check the libraries. A shown result is also saved, as `Out[n]`. */
+const CELLS = { pass: 'pass', call: 'x = [].copy()', shown: 'len([])' };
 const LONG_SESSION = 3_000;
 const RUN_ALL = 100;
 const ROUNDS = 5;
@@ -35,9 +35,9 @@ interface Cost {
 /**
  * Run All, and cells beside torch and transformers, against a bare ipykernel.
  *
- * After a cell with a call, the helper compares the library dictionaries whose version has changed;
- * from Python 3.14 on they have none, and it compares all. Late cells cost more because the helper
- * checks up to 1,000 results in `Out`.
+ * Unless a cell is plain, the helper then compares the library dictionaries whose version has
+ * changed; from Python 3.14 on they have none, and it compares all. Late cells cost more because
+ * the helper checks up to 1,000 results in `Out`.
  */
 export async function run(): Promise<BenchResult[] | string> {
   if (!existsSync(PYTHON)) return 'torch and transformers are missing: run .ci/install libraries';
@@ -111,7 +111,7 @@ async function besideLibraries(system: System, bare: Kernel): Promise<BenchResul
   return [
     costRatio('len([]), p50 against bare', median(shown.waits), median(peer.waits), 'ms'),
     costRatio('len([]), CPU in the kernel against pass', shown.cpuMs, pass.cpuMs, 'ms'),
-    costRatio('x = len([]), the same', call.cpuMs, pass.cpuMs, 'ms'),
+    costRatio('x = [].copy(), the same', call.cpuMs, pass.cpuMs, 'ms'),
     costRatio(
       'len([]) after 3,000 cells, against the first 100',
       late.cpuMs,

@@ -137,6 +137,7 @@ const MAY_DISCARD = {
     'part_of_package shape_of handle_park',
   'the object has no such part':
     'ask_psutil attributes_of module_names namespace_of ranges_of_array take',
+  'all variables are then checked': 'begin_cell',
   'it keeps the process': 'run_probes',
   'a value that needs the module reports it': 'give import_named import_now',
   'no value depends on it':
