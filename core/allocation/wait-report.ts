@@ -22,9 +22,14 @@ import {
 } from './preempt.ts';
 import { offerForCandidate } from './start-time-on-each-gpu.ts';
 
+/** In a longer queue, a report has the reason that the pass has stored, and names no objection. */
+const MAX_PLANNED_REPORTS = 32;
+
 /** Asks the planner why a cell is waiting, in order to tell users. Does not change the state. */
 export function buildWaitReport(state: SchedulerState, cell: Execution): WaitReport {
   if (cell.turn?.prompt === 'open') return { cause: 'no-gpus', objection: 'prompt' };
+  if (state.queue.size > MAX_PLANNED_REPORTS && cell.wait?.reason === 'memory')
+    return { cause: cell.wait.cause, shortage: cell.wait.shortage, ...tiesOf(state, cell, false) };
   const wait = isDeferredByPolicy(cell) ? CELL_WAIT_PRESETS.policy : planFor(state, cell);
   if (wait.kind === 'plan') return { cause: 'in-line' };
   if (wait.reason !== 'memory' && wait.cause !== 'no-gpus') return wait;
@@ -92,9 +97,11 @@ function tiesOf(state: SchedulerState, cell: Execution, awaitsProcess: boolean) 
   if (last?.state !== 'ready') return {};
   const own = processBlockedFromItsGpus(state, last, cell.need.gpuMillis);
   const isBound = own?.canRestart === false;
-  const isInUse = state.executions.slots.some(
-    (each) => each.host === last.host && (leasedDeviceBits(each) & (own?.devices ?? 0)) !== 0,
-  );
+  const isInUse =
+    own !== undefined &&
+    state.executions.slots.some(
+      (each) => each.host === last.host && (leasedDeviceBits(each) & own.devices) !== 0,
+    );
   const hasRoom = (host: number): boolean =>
     state.hosts[host]!.idle.gpuMillis >= cell.need.gpuMillis;
   return {
