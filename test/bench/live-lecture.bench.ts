@@ -43,9 +43,7 @@ async function work(site: LectureSite, report: Report): Promise<void> {
     const idle = await settledPercent();
     report(`the gateway with ${STUDENTS} idle notebooks on ${HOSTS} hosts`, idle, '% of a core');
     await pages.addHomePages(students);
-    const withHomes = await settledPercent();
-    report('with their home pages', withHomes, '% of a core');
-    report('of which the pages have added', withHomes - idle, '% of a core', 10);
+    report('with their home pages', await settledPercent(), '% of a core', 10);
     await pages.addTabs(students);
     report('with their JupyterLab tabs too', await settledPercent(), '% of a core');
     report('its memory', proportionalMb(pid), 'MB');

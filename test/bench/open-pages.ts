@@ -1,4 +1,6 @@
-import { once } from 'node:events';
+import { once, setMaxListeners } from 'node:events';
+import { Agent, get } from 'node:http';
+import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import pLimit from 'p-limit';
 import { WebSocket } from 'ws';
@@ -30,6 +32,7 @@ export class OpenPages {
 
   constructor(url: string) {
     this.#url = url;
+    setMaxListeners(0, this.#closing.signal);
   }
 
   /** A tab of JupyterLab without our extension. Its requests start `phase` (0 to 1) into a period. */
@@ -38,12 +41,14 @@ export class OpenPages {
     this.#sockets.push(events);
     await once(events, 'open');
     events.on('error', () => {});
+    const agent = new Agent({ keepAlive: true, maxSockets: 1 });
+    this.#closing.signal.addEventListener('abort', () => agent.destroy());
     for (const [route, everyMs] of LAB_POLLS) {
       const url = `${this.#url}/${route.replace('FOLDER', folder)}`;
       this.#repeat(phase * everyMs, everyMs, async () => {
-        const answer = await fetch(url, { headers });
-        const text = await answer.text();
-        if (!answer.ok) throw new Error(`${url}: ${answer.status} ${text}`);
+        const [answer] = await once(get(url, { headers, agent }), 'response');
+        const body = await text(answer);
+        if (answer.statusCode !== 200) throw new Error(`${url}: ${answer.statusCode} ${body}`);
       });
     }
   }

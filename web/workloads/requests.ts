@@ -77,8 +77,10 @@ export async function requestWorkloadChange(
   name: string,
   wanted: ChangeWorkloadRequest,
 ): Promise<void> {
+  const before = workloadList.value;
   const changed = await ask<Workload>('PATCH', at(name), wanted);
-  if (changed === undefined) return;
+  // A list that the gateway has pushed meanwhile may be newer than this answer.
+  if (changed === undefined || workloadList.value !== before) return;
   workloadList.value = workloadList.value.map((each) => (each.name === name ? changed : each));
 }
 

@@ -3,6 +3,8 @@ import { createServer, type Server } from 'node:net';
 import { NbosError } from '../../../core/errors.ts';
 
 const FIRST_UNPRIVILEGED_PORT = 1024;
+/** After a restart, all pages reconnect at once. Node's default lets only 511 connections wait. */
+const BACKLOG = 4096;
 
 /** Listening sockets that wait for their server, by port. */
 const reserved = new Map<number, Server>();
@@ -24,8 +26,8 @@ export async function listen(server: Server, at: { host: string; port: number })
   const { host, port } = at;
   const holder = reserved.get(port);
   reserved.delete(port);
-  if (holder === undefined) server.listen(port, host);
-  else server.listen(holder.ref());
+  if (holder === undefined) server.listen(port, host, BACKLOG);
+  else server.listen(holder.ref(), BACKLOG);
   await once(server, 'listening').catch((error: NodeJS.ErrnoException) => {
     if (error.code === 'EADDRINUSE')
       throw new NbosError(

@@ -220,6 +220,28 @@ check("the home page has the user's own work, and the dashboard behind a switch"
   await ann.getByRole('slider').first().waitFor({ state: 'detached' });
 });
 
+check('an idle tab and a home page poll nothing of ours, and still show a change', async () => {
+  put('bob/idle.ipynb', notebookOf(['before']));
+  const bob = await site.signIn('bob', 'lab/workspaces/idle/tree/bob/idle.ipynb');
+  await kernelIsIdle(bob, WAIT_MS);
+  const home = await bob.context().newPage();
+  await home.goto(site.url);
+  await home.getByRole('link', { name: 'idle.ipynb' }).waitFor();
+  // JupyterLab itself asks for the terminals every ten seconds.
+  const nextPoll = () => bob.waitForResponse(/api\/terminals/);
+  await nextPoll();
+  const asked: string[] = [];
+  bob.context().on('request', (request) => asked.push(request.url()));
+  await nextPoll();
+  assert.equal(
+    asked.filter((url) => /\/nbos\/|idle\.ipynb|api\/me$/.test(url)),
+    [],
+  );
+  put('bob/idle.ipynb', notebookOf(['before', 'from_an_agent']));
+  await bob.getByText('from_an_agent').waitFor();
+  await bob.context().close();
+});
+
 check('settings, layout and terminals belong to one user, and so does trust', async () => {
   await ann.getByRole('link', { name: 'Open JupyterLab' }).click();
   await ann.locator('body[data-jp-theme-light=false]').waitFor({ state: 'attached' });
