@@ -69,6 +69,7 @@ async function costOfPages(
     await open(pages);
     await sleep(SETTLE_MS);
     const percent = await percentOfCore(pid);
+    if (pages.answerMs > 0) console.error(`  ${url} answered in ${pages.answerMs.toFixed(1)} ms`);
     pages.close();
     return percent;
   } finally {

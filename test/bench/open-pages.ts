@@ -6,6 +6,7 @@ import pLimit from 'p-limit';
 import { WebSocket } from 'ws';
 import { NOTEBOOK_REQUEST_MSG_TYPE } from '../../live/protocol/api/notebook-status.ts';
 import { WatchingPage } from '../support/watching-page.ts';
+import { median } from './bench.ts';
 import { PATIENCE_MS, type Student } from './lecture-site.ts';
 
 /** What an idle JupyterLab 4 requests by itself, from any server, and how often in ms. */
@@ -18,7 +19,7 @@ const LAB_POLLS = [
   ['api/me', 61_000],
 ] as const;
 const TOOLBAR_RENEW_MS = 1_000;
-const AT_ONCE = 50;
+const AT_ONCE = 20;
 
 type Headers = Record<string, string>;
 
@@ -29,10 +30,16 @@ export class OpenPages {
   readonly #sockets: WebSocket[] = [];
   readonly #watching: WatchingPage[] = [];
   readonly #failures: string[] = [];
+  readonly #answerMs: number[] = [];
 
   constructor(url: string) {
     this.#url = url;
     setMaxListeners(0, this.#closing.signal);
+  }
+
+  /** The median time of the requests so far. A server that answers late also gets fewer of them. */
+  get answerMs(): number {
+    return median(this.#answerMs);
   }
 
   /** A tab of JupyterLab without our extension. Its requests start `phase` (0 to 1) into a period. */
@@ -43,14 +50,17 @@ export class OpenPages {
     events.on('error', () => {});
     const agent = new Agent({ keepAlive: true, maxSockets: 1 });
     this.#closing.signal.addEventListener('abort', () => agent.destroy());
-    for (const [route, everyMs] of LAB_POLLS) {
+    const request = async (route: string): Promise<void> => {
       const url = `${this.#url}/${route.replace('FOLDER', folder)}`;
-      this.#repeat(phase * everyMs, everyMs, async () => {
-        const [answer] = await once(get(url, { headers, agent }), 'response');
-        const body = await text(answer);
-        if (answer.statusCode !== 200) throw new Error(`${url}: ${answer.statusCode} ${body}`);
-      });
-    }
+      const from = performance.now();
+      const [answer] = await once(get(url, { headers, agent }), 'response');
+      const body = await text(answer);
+      if (answer.statusCode !== 200) throw new Error(`${url}: ${answer.statusCode} ${body}`);
+      this.#answerMs.push(performance.now() - from);
+    };
+    await request('api');
+    for (const [route, everyMs] of LAB_POLLS)
+      this.#repeat(phase * everyMs, everyMs, () => request(route));
   }
 
   /** For each student, a tab of JupyterLab with our extension and one open notebook. */
