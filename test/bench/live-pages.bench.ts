@@ -36,14 +36,12 @@ async function measure(site: LectureSite): Promise<BenchResult[]> {
   const percent = { unit: '% of a core', less: true };
   await sleep(SETTLE_MS);
   const [agent, idle] = await Promise.all([site.agentsPid, gatewayPid].map(percentOfCore));
-  const [tabs, peer] = await Promise.all([
-    costOfPages(system.url, gatewayPid, (pages) => pages.addTabs(students)),
-    costOfStockTabs(),
-  ]);
+  const tabs = await costOfPages(system.url, gatewayPid, (pages) => pages.addTabs(students));
   const homes = await costOfPages(system.url, gatewayPid, (pages) => pages.addHomePages(students));
   for (let at = STUDENTS; at < ALL_USERS; at++) await site.addUser(`u${at}`);
   const headers = { authorization: `token ${system.token}` };
   const people = await costOfPages(system.url, gatewayPid, (pages) => pages.addPeoplePage(headers));
+  const peer = await costOfStockTabs();
   return [
     { name: `${STUDENTS} idle kernels, in their agent`, value: agent!, target: 3, ...percent },
     { name: 'the gateway, without pages', value: idle!, ...percent },
@@ -69,7 +67,8 @@ async function costOfPages(
     await open(pages);
     await sleep(SETTLE_MS);
     const percent = await percentOfCore(pid);
-    if (pages.answerMs > 0) console.error(`  ${url} answered in ${pages.answerMs.toFixed(1)} ms`);
+    const delay = pages.answerMs > 0 ? `, answers in ${pages.answerMs.toFixed(1)} ms` : '';
+    console.error(`  ${url}: ${percent.toFixed(1)} % of a core${delay}`);
     pages.close();
     return percent;
   } finally {
