@@ -1,5 +1,7 @@
 /** What a trace says of a job besides its resources. Only policies read it. */
 export interface JobMetadata {
+  /** the job's id in the trace, or else that of its session; absent in the live system */
+  readonly job?: string | undefined;
   /** name of the model that the job runs; '' if the trace names none */
   readonly model: string;
   readonly user: string;

@@ -9,6 +9,7 @@ import { fillPools } from './hosts/prewarm-pool.ts';
 import { scaleCluster } from './kernels/cluster-scaling.ts';
 import { releaseDrainedHosts } from './kernels/drains.ts';
 import { placeReplicas } from './kernels/place-replicas.ts';
+import { announceCells, reportArrivals } from './policy-queue-hooks.ts';
 import type { SchedulerState } from './state/state.ts';
 
 /** Limit on the iterations of `runSchedulingPass`, to catch an endless loop. No real event comes near it. */
@@ -19,7 +20,8 @@ const MAX_ROUNDS = 1_000_000;
  * and mark the kernels, cells and hosts to examine. This function repeats until no mark is left.
  */
 export function runSchedulingPass(state: SchedulerState): void {
-  const { marks } = state;
+  const { marks, policy } = state;
+  const hasQueueHooks = (policy.onQueue ?? policy.onArrival) !== undefined;
   let actedAt = -Infinity;
   for (let round = 0; round === 0 || marks.any; round++) {
     assert(round < MAX_ROUNDS, 'decisions follow from decisions without an end');
@@ -31,8 +33,11 @@ export function runSchedulingPass(state: SchedulerState): void {
     // With fair sharing, order the waiting cells by their users' recent GPU usage.
     const isContested = state.takesTurns && mayTurnsChange(state);
     if (isContested) actedAt = Math.max(actedAt, rankCells(state));
+    // A policy may order the queue anew before cells are tried, and preempt for those that wait.
+    const arrivals = hasQueueHooks ? announceCells(state) : undefined;
     // Cells get GPUs: on a replica's host, by moving a replica, or they wait in the queue.
     startCells(state);
+    if (arrivals !== undefined) reportArrivals(state, arrivals);
     // Suspend running cells for waiting cells that outrank them.
     if (isContested) preemptCells(state);
     // Charge the users of shared GPUs, and move idle notebooks away from long cells.

@@ -311,6 +311,7 @@ export class SimulationEngine {
     const dueInMs = cells.dueInMs?.[index] ?? -1;
     const peakMb = sessions.gpuMemoryMb?.[session] ?? UNKNOWN_MB;
     return {
+      job: cells.jobs?.[index] || sessions.ids[session]!,
       model: models[cells.model[index]!]!,
       user: users[sessions.user[session]!]!,
       priority: cells.priority?.[index] ?? 0,

@@ -24,6 +24,12 @@ export function markIfPolicyReadsFuture(guarded: Policy, policy: Policy, fileTex
   return guarded;
 }
 
+/** Records that the policy passes the cells' run times on to another program. Returns it. */
+export function markAsReadingFuture(policy: Policy): Policy {
+  READERS.add(policy);
+  return policy;
+}
+
 /** Whether scheduling uses cells' run times or peaks in advance, which only a simulation can know. */
 export function knowsFuture(policy: Policy, { queueOrder }: Config): boolean {
   return queueOrder === 'sjf' || policy.backfills === true || reads(policy);

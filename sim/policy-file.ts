@@ -139,6 +139,8 @@ const POLICY = z.strictObject({
   backfills: yesNo.optional(),
   everyMs: z.number('expected ms').int('expected whole ms').min(1, 'expected ms from 1').optional(),
   onTimer: pure.optional(),
+  onQueue: pure.optional(),
+  onArrival: pure.optional(),
   state: pure.optional(),
   rate: pure.optional(),
   suspends: yesNo.optional(),
@@ -234,8 +236,8 @@ function impossibleTrait(policy: Policy): string | undefined {
 function contradiction(policy: Policy): string | undefined {
   if ((policy.everyMs === undefined) !== (policy.onTimer === undefined))
     return 'everyMs and onTimer: each requires the other';
-  if (policy.suspends === true && policy.onTimer === undefined)
-    return 'suspends: only onTimer can suspend, and there is none';
+  if (policy.suspends === true && (policy.onTimer ?? policy.onArrival) === undefined)
+    return 'suspends: only onTimer and onArrival can suspend, and there is neither';
   if (policy.whileIdle === true && policy.onTimer === undefined)
     return 'whileIdle: it says when onTimer is called, and there is none';
   if ((policy.executor ?? policy.target) !== undefined && policy.container !== 'session')

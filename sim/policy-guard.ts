@@ -9,6 +9,11 @@ const NAN_HINT =
 
 type Pure = (...values: never[]) => unknown;
 
+const ACTIONS = [
+  "a list of { kind: 'suspend', execution }, { kind: 'move', session, from, to }, { kind: 'hibernate', session } or { kind: 'drain', host }",
+  (value: unknown) => Array.isArray(value) && value.every(isAction),
+] as const;
+
 /** For each policy function: a description of its valid results, and a test for them. */
 const RETURNS: Readonly<
   Record<string, readonly [words: string, fits: (value: unknown) => boolean]>
@@ -18,10 +23,9 @@ const RETURNS: Readonly<
   gpu: ["one of its offers, 'wait' or undefined", isValidGpuChoiceResult],
   rate: ['a number above 0', (value) => Number.isFinite(value) && (value as number) > 0],
   state: ['an object', (value) => typeof value === 'object' && value !== null],
-  onTimer: [
-    "a list of { kind: 'suspend', execution }, { kind: 'move', session, from, to }, { kind: 'hibernate', session } or { kind: 'drain', host }",
-    (value) => Array.isArray(value) && value.every(isAction),
-  ],
+  onTimer: ACTIONS,
+  onArrival: ACTIONS,
+  onQueue: ['nothing', () => true],
   executor: ["a host's id, or undefined", isChoice],
   target: ["a host's id, or undefined", isChoice],
   place: ["{ host }, { host, gpus }, 'wait' or undefined", isValidPlaceResult],

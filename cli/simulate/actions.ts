@@ -13,6 +13,7 @@ import type { RunReproductionInfo } from '../../experiments/run/perform-run.ts';
 import { INTERNAL_OPTIONS } from '../../live/site/internal-options.ts';
 import { COMMON_OPTIONS_BY_GOAL } from '../../live/site/options-by-operator-goal.ts';
 import { buildRunConfig, resolvePolicy } from '../../sim/policy-file.ts';
+import { summaryAsJson } from '../../sim/record/summary.ts';
 import { simulateToFolder } from '../../sim/simulate.ts';
 import { importNoteText, sortNotesByShare } from '../../traces/native/import-notes.ts';
 import { interruptController } from '../../util/async/ctrl-c-controller.ts';
@@ -106,7 +107,7 @@ export async function runSimulateCommand(given: ParsedArguments): Promise<void> 
     const took = `${seconds.toFixed(2)} s, engine ${formatShortNumber(Math.round(rate))} cells/s`;
     printResult(given, `${first}${summaryText(result.summary, config)}${where} (${took})`, {
       out: out === undefined ? null : resolve(out),
-      summary: result.summary,
+      summary: summaryAsJson(result.summary),
       warnings: result.warnings,
       notes: [...notes, ...result.notes],
       timings: result.timings,

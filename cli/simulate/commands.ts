@@ -114,7 +114,7 @@ function addStep(program: CommandParser): void {
   addCommand(
     program,
     'step',
-    'simulate while another program places each cell, over standard input and output',
+    'simulate while another program places, orders or preempts cells, over standard input and output',
     {
       trace: stringOption('file or folder of the trace', { demandOption: true }),
       policy: stringOption(

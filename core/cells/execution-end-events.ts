@@ -208,6 +208,7 @@ export function handleExecutionSuspended(state: SchedulerState, event: Execution
   execution.stepSince = state.now;
   execution.ticket = 0;
   execution.suspensions++;
+  state.totals.suspensions++;
   const host = endRun(state, session, execution);
   releaseRunContainers(state, execution);
   recordDelayReason(execution, 'suspended');

@@ -179,6 +179,21 @@ export interface PolicyParts {
    * that cell. Only for a policy with a container for each cell.
    */
   readonly backfills?: boolean;
+  /**
+   * Called before waiting cells are tried, if cells are `entering` the queue, because they have
+   * arrived or were suspended, or if GPUs were freed. It may change what `order` reads.
+   */
+  readonly onQueue?: (
+    entering: readonly ExecutionView[],
+    view: ClusterView,
+    state: PolicyState,
+  ) => void;
+  /** Called when a new cell has to wait for GPUs; returns what to do, such as whom to suspend. */
+  readonly onArrival?: (
+    cell: ExecutionView,
+    view: ClusterView,
+    state: PolicyState,
+  ) => readonly PolicyAction[];
   /** Period of `onTimer`, ms. */
   readonly everyMs?: number;
   /** Called every `everyMs` while work runs or waits; returns what to do. */
@@ -194,7 +209,7 @@ export interface PolicyParts {
    * Returns the speed of a running cell, as a factor on the speed of its host's type; default 1.
    */
   readonly rate?: (run: RateView, state: PolicyState) => number;
-  /** Whether `onTimer` may suspend executions; the live system refuses such a policy. */
+  /** Whether its actions may suspend executions; the live system refuses such a policy. */
   readonly suspends?: boolean;
 }
 
@@ -213,7 +228,7 @@ export type GpuChoice = Pick<GpuOffer, 'host' | 'gpu'> | 'wait' | undefined;
 /** A policy's private state. It must be plain JSON data, because snapshots include it. */
 export type PolicyState = Record<string, unknown>;
 
-/** An action from `onTimer`. A move, hibernation or drain that is not allowed now is ignored. */
+/** An action from `onTimer` or `onArrival`. A move, hibernation or drain that is not allowed now is ignored. */
 export type PolicyAction =
   | { readonly kind: 'suspend'; readonly execution: number }
   /** the notebook's replica on host `from` moves to host `to` */

@@ -175,7 +175,7 @@ export interface ExecutionView extends JobMetadata {
   readonly session: number;
   readonly cell: number;
   readonly submittedAtMs: number;
-  /** run time that the client expects; -1 when it is not known (always so in the live system) */
+  /** run time that the client expects; -1 when it is not known (in the live system, unless it is a job with a time limit) */
   readonly expectedMs: number;
   readonly gpuMillis: number;
   readonly cpuMillis: number;

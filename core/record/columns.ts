@@ -333,7 +333,10 @@ export const SUMMARY_COLUMNS: readonly ReportColumn[] = [
     ),
     integer('rebuilt_cells', 'cells that began in a process rebuilt from saved state'),
     integer('own_card_waits', 'cells that waited for the GPUs that their process is bound to'),
-    integer('suspensions', 'times that a running cell was suspended in place for another'),
+    integer(
+      'suspensions',
+      "times that a running cell was suspended for another, or by a policy's action",
+    ),
     number('start_wait_hours', 'interactivity delays of all cells, added up'),
     number('suspended_hours', 'time that cells were suspended after their start, added up'),
     number(

@@ -302,7 +302,8 @@ export function usersTakeTurns({ takesTurns }: Policy, config: Config): boolean 
  * Builds a policy's view of an execution. If `now` is given, `servedMs` includes the current run.
  */
 export function executionViewOf(execution: Execution, now = -1): ExecutionView {
-  const { model, user, priority, deadlineMs, expectedPeakMb } = execution.job ?? NO_JOB_METADATA;
+  const { job, model, user, priority, deadlineMs, expectedPeakMb } =
+    execution.job ?? NO_JOB_METADATA;
   const running = execution.state === 'running' && now >= 0;
   // For a suspended cell, count the run time up to the start of its pause.
   const until = running ? now : execution.turn?.pause?.since;
@@ -322,6 +323,7 @@ export function executionViewOf(execution: Execution, now = -1): ExecutionView {
     // Queue comparators pass no `now`, so they see host -1 even after allocation. That keeps the
     // cell's sort position stable, which the queue needs in order to find and remove the cell.
     host: running ? execution.host : -1,
+    job,
     model,
     user,
     priority,
@@ -339,6 +341,8 @@ export function policyOptionsOf({ options = {} }: Policy, given: PolicyOptions):
 /** Whether the policy defines any hook that sees the cluster's hosts or notebooks. */
 export function policyReadsCluster({
   onTimer,
+  onQueue,
+  onArrival,
   executor,
   target,
   place,
@@ -346,7 +350,8 @@ export function policyReadsCluster({
   gpu,
   giveWay,
 }: Policy): boolean {
-  return (onTimer ?? executor ?? target ?? place ?? hosts ?? gpu ?? giveWay) !== undefined;
+  const choice = executor ?? target ?? place ?? hosts ?? gpu ?? giveWay;
+  return (onTimer ?? onQueue ?? onArrival ?? choice) !== undefined;
 }
 
 /** Whether waiting cells can suspend running ones. */

@@ -1,13 +1,12 @@
 import { existsSync } from 'node:fs';
 import { basename, join } from 'node:path';
-import type { PartialConfig } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { DEFAULT_REPORTS, type ReportName } from '../../core/record/columns.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
 import type { RunSummary } from '../../sim/record/summary.ts';
 import type { Trace } from '../../traces/native/trace.ts';
-import { parseScriptConfig, refuseUnknownKeys } from '../../util/config/library-call-options.ts';
+import { refuseUnknownKeys } from '../../util/config/library-call-options.ts';
 import type { PolicyDisplayNames } from '../figures/drawing/series-styles.ts';
 import {
   clusterLabel,
@@ -26,9 +25,10 @@ import { minimumHostsWarning } from '../report/minimum-hosts-warning.ts';
 import { REPORT_INDEX_FILE } from '../report/report-index.ts';
 import type { ResultRow } from '../store/result-row.ts';
 import { runExperiment } from './runner.ts';
+import { configOfScript, type ScriptRunOptions } from './script-config.ts';
 
 /** Options of `compare`: the workload, the policies to simulate, and where to write results. */
-export interface CompareOptions {
+export interface CompareOptions extends ScriptRunOptions {
   /** the workload to simulate: a loaded trace, or how to obtain one, such as `{ path }` */
   readonly trace: Trace | TraceSpec;
   /**
@@ -36,8 +36,6 @@ export interface CompareOptions {
    * object. The first is the baseline.
    */
   readonly policies: readonly (string | Policy)[];
-  /** options that override each policy's defaults */
-  readonly config?: PartialConfig | undefined;
   /** a list of seeds, or the number of consecutive seeds starting at `config.seed`; default 1 */
   readonly seeds?: number | readonly number[] | undefined;
   /**
@@ -66,7 +64,7 @@ export interface CompareOptions {
 }
 
 const KEYS =
-  'trace policies config seeds resample out reports replace jobs command caveat names signal onProgress onWarning';
+  'trace policies scenario ideal config seeds resample out reports replace jobs command caveat names signal onProgress onWarning';
 
 /** The result of simulating one policy with one seed in a comparison. */
 export interface ComparedRun {
@@ -97,7 +95,7 @@ export async function compare(options: CompareOptions): Promise<ComparedPolicies
   refuseUnknownKeys('compare()', options, KEYS.split(' '));
   const matrix = await matrixOf({
     ...options,
-    config: parseScriptConfig('compare()', options.config),
+    config: configOfScript('compare()', options),
   });
   if (out !== undefined && holdsResults(out) && !replace)
     throw new NbosError(

@@ -1,4 +1,3 @@
-import type { PartialConfig } from '../../core/config/options.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { buildRunConfig, resolvePolicy, validateAndGuardPolicy } from '../../sim/policy-file.ts';
 import {
@@ -6,18 +5,19 @@ import {
   type SimulateOptions,
   simulateToFolder as simulateRun,
 } from '../../sim/simulate.ts';
-import { parseScriptConfig, refuseUnknownKeys } from '../../util/config/library-call-options.ts';
+import { refuseUnknownKeys } from '../../util/config/library-call-options.ts';
+import { configOfScript, type ScriptRunOptions } from './script-config.ts';
 
 /** Options of `simulate`: the trace, the scheduling policy, and any options to override. */
-export interface SimulateRequest extends Omit<SimulateOptions, 'policy' | 'config'> {
+export interface SimulateRequest
+  extends Omit<SimulateOptions, 'policy' | 'config'>,
+    ScriptRunOptions {
   /** name of a built-in policy, path of a policy file, or a policy */
   readonly policy: string | Policy;
-  /** options that override the policy's defaults */
-  readonly config?: PartialConfig | undefined;
 }
 
 const KEYS =
-  'trace policy config out reports replace provenance check explain counts onProgress importNotes onWarning signal';
+  'trace policy scenario ideal config out reports replace provenance check explain counts onProgress importNotes onWarning signal';
 
 /**
  * Replays a trace under a policy in this process. Throws what the simulator throws, and
@@ -25,8 +25,8 @@ const KEYS =
  */
 export async function simulate(request: SimulateRequest): Promise<RunResult> {
   refuseUnknownKeys('simulate()', request, KEYS.split(' '));
-  const { policy: given, config, ...rest } = request;
-  const chosen = parseScriptConfig('simulate()', config);
+  const { policy: given, scenario, ideal, config, ...rest } = request;
+  const chosen = configOfScript('simulate()', { scenario, ideal, config });
   const policy =
     typeof given === 'string'
       ? (await resolvePolicy(given, chosen)).policy

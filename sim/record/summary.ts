@@ -141,3 +141,9 @@ function money(state: SchedulerState, totals: ClusterTotals): Record<string, num
   const revenue = billed * config.userPriceFactor + standby * config.standbyRate * gpuHourCost;
   return { cost, revenue, margin: share(revenue - cost, revenue) };
 }
+
+/** The summary with `null` for each number that there was nothing to measure for. */
+export function summaryAsJson(summary: RunSummary): Record<string, string | number | null> {
+  const entries = Object.entries(summary);
+  return Object.fromEntries(entries.map(([name, value]) => [name, value === '' ? null : value]));
+}

@@ -162,7 +162,7 @@ test('resolvePolicy refuses an invalid policy file, naming the file and the memb
       /migrates: true cannot work in a policy of the shape 'reserved-kernel'.*expected false/,
     ],
     [GOOD.replace('billing:', 'everyMs: 5, billing:'), /everyMs and onTimer/],
-    [GOOD.replace('billing:', 'suspends: true, billing:'), /suspends: only onTimer can suspend/],
+    [GOOD.replace('billing:', 'suspends: true, billing:'), /suspends: only onTimer and onArrival/],
     [
       GOOD.replace('defaults: {}', "defaults: { queueOrder: 'policy' }"),
       /needs the function `order`/,
