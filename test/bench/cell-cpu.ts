@@ -16,7 +16,7 @@ const NOTEBOOKS = [
 ];
 /** Long enough for the check of the variables and the save to the store that follow a cell. */
 const PAUSE_MS = 2_500;
-const PACED_CELLS = 12;
+const PACED_CELLS = 16;
 const BURSTS = 4;
 const CELLS_A_BURST = 50;
 const LIMIT = { limitMs: 600_000 };
@@ -88,9 +88,17 @@ async function compare(name: string, sides: readonly [Side, Side]): Promise<Benc
   // The first cells also pay for V8's compiler, and for collecting the garbage of the start.
   await cost(BURSTS, burst);
   const inBurst = (await cost(BURSTS, burst)).map((ms) => ms / CELLS_A_BURST);
-  await cost(PACED_CELLS / 2, paced('1'));
-  const plain = await cost(PACED_CELLS, paced('1'));
-  const calling = await cost(PACED_CELLS, paced('math.sqrt(2)'));
+  const plain: [number, number] = [0, 0];
+  const calling: [number, number] = [0, 0];
+  for (let round = 0; round < PACED_CELLS; round++)
+    for (const [mean, code] of [
+      [plain, '1'],
+      [calling, 'math.sqrt(2)'],
+    ] as const) {
+      const [ours, peer] = await cost(1, paced(code));
+      mean[0] += ours / PACED_CELLS;
+      mean[1] += peer / PACED_CELLS;
+    }
   const [idle, peerIdle] = await cost(PACED_CELLS / 2, () => sleep(PAUSE_MS));
   return [
     costRatio(`${name}: CPU of x = 1 in a burst`, inBurst[0]!, inBurst[1]!, 'ms', 2),

@@ -22,10 +22,10 @@ from ..kernel import HELPER
 from ..need.check import UNCALLED_PLACES, is_debugging, patches, rewrites_cells, users_code
 from ..need.source import is_kernels
 from ..plain_code import is_plain_cell
-from ..process.attached import attached_values
 from ..process.executor_only import get_handler
 from ..process.figures import figure_managers
 from ..process.libraries import is_users
+from ..support import PLACES
 from ..wire import STREAMS
 from .activity import THREAD_CLOCK, is_service_thread
 
@@ -140,9 +140,9 @@ def has_hooks() -> bool:
 
 def users_hooks() -> Iterator[object]:
     """The code of the user that Python, IPython or a library holds."""
-    for place, values in attached_values().items():
-        if place not in UNCALLED_PLACES:
-            yield from users_code(list(values.values()))
+    # Reading the other places can take ten milliseconds beside a large library.
+    for name in PLACES.keys() - UNCALLED_PLACES:
+        yield from users_code(list((PLACES[name].take() or {}).values()))
     for _, value in patches(lambda module: True):
         yield from filter(callable, value if type(value) is list else [value])
     shell = HELPER.shell
