@@ -36,6 +36,7 @@ async function measure(site: LectureSite): Promise<BenchResult[]> {
   const percent = { unit: '% of a core', less: true };
   await sleep(SETTLE_MS);
   const [agent, idle] = await Promise.all([site.agentsPid, gatewayPid].map(percentOfCore));
+  console.error(`  idle: agent ${agent!.toFixed(1)}, gateway ${idle!.toFixed(1)} % of a core`);
   const tabs = await costOfPages(system.url, gatewayPid, (pages) => pages.addTabs(students));
   const homes = await costOfPages(system.url, gatewayPid, (pages) => pages.addHomePages(students));
   for (let at = STUDENTS; at < ALL_USERS; at++) await site.addUser(`u${at}`);
