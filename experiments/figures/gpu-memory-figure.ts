@@ -41,8 +41,11 @@ export function memoryFigure(
   runs: readonly MemoryTimeline[],
   alike = runs.length,
 ): Figure {
-  const draw = (): string[] =>
-    runs.map((run, at) => panel(title, run, at < alike ? runs.slice(0, alike) : [run]));
+  const draw: Figure['draw'] = (styles) =>
+    runs.map((run, at) => {
+      const name = styles.get(run.name)?.name ?? run.name;
+      return panel(title, { ...run, name }, at < alike ? runs.slice(0, alike) : [run]);
+    });
   return { name: 'gpu-memory', title, caption, policies: [], draw };
 }
 

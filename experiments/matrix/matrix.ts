@@ -251,8 +251,9 @@ export function formatOptionSet(set: Readonly<Record<string, unknown>>): string 
 function traceEntries(
   { spec, arrivalRates }: ExperimentFileTraceEntry,
   index: number,
+  all: readonly ExperimentFileTraceEntry[],
 ): TraceEntry[] {
-  const label = spec.label ?? traceLabel(spec, index);
+  const label = spec.label ?? traceLabel(spec, index, all);
   if (arrivalRates.length === 0) return [{ label, spec }];
   return arrivalRates.map((arrivalRate) => ({
     label: `${label} ${formatOptionSet({ arrivalRate })}`,
@@ -265,10 +266,19 @@ export function labelWithoutRate({ label, spec: { arrivalRate } }: TraceEntry): 
   return label.replace(` ${formatOptionSet({ arrivalRate })}`, '');
 }
 
-function traceLabel(spec: TraceSpec, index: number): string {
+/** How a file is read belongs into its label only if another entry has a file of that name. */
+function traceLabel(
+  spec: TraceSpec,
+  index: number,
+  all: readonly ExperimentFileTraceEntry[],
+): string {
   if ('path' in spec) {
     const { path, ...rest } = spec;
-    const extra = formatOptionSet(rest as Record<string, unknown>);
+    const alike = all.filter(
+      (each) => 'path' in each.spec && basename(each.spec.path) === basename(path),
+    );
+    const shown = Object.entries(rest).filter(([key]) => key !== 'import' || alike.length > 1);
+    const extra = formatOptionSet(Object.fromEntries(shown));
     return [basename(path), extra].filter(Boolean).join(' ');
   }
   const name = 'demo' in spec ? 'demo' : 'synthetic';

@@ -115,11 +115,21 @@ type Setting = Pick<Comparison, 'trace' | 'cluster' | 'options'>;
 
 /**
  * Builds a label that tells one comparison from the others in `among`. The label lists the
- * comparison's trace, cluster and options, except for those that all comparisons share.
+ * comparison's trace, cluster and options, except for what all comparisons share.
  */
 export function comparisonLabel(setting: Setting, among: readonly Setting[]): string {
   return (['trace', 'cluster', 'options'] as const)
     .filter((part) => among.some((other) => other[part] !== setting[part]))
-    .map((part) => setting[part] || 'no options')
+    .map((part) => {
+      const all = among.map((other) => termsOf(other[part]));
+      const terms = termsOf(setting[part]);
+      const own = terms.filter((term) => !all.every((each) => each.includes(term)));
+      return (own.join(' ') || terms[0] || 'no options').replace('arrivalRate=', 'arrival rate ');
+    })
     .join(', ');
+}
+
+/** Splits a default label, such as `jobs.csv arrivalRate=2`, before each of its options. */
+function termsOf(label: string): string[] {
+  return label.split(/ (?=[\w.]+=)/);
 }

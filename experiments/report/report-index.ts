@@ -5,7 +5,7 @@ import { writeFileAtomicallySync } from '../../util/files/output.ts';
 import { readVersionedJsonFile } from '../../util/files/versioned-json.ts';
 import type { Figure } from '../figures/index.ts';
 import type { ReportPageContent } from './page.ts';
-import { figureFiles } from './report-page-files.ts';
+import { figureFiles, pdfBeside } from './report-page-files.ts';
 
 /** The file that holds the content of an experiment's or comparison's report page. */
 export const REPORT_INDEX_FILE = 'report.json';
@@ -58,5 +58,6 @@ export function removeIndexedFiles(folder: string, kept: readonly string[]): voi
     ...tables.filter((table) => !table.isForPeople).map(({ name }) => join(folder, `${name}.csv`)),
     ...figures.flatMap(({ name }) => figureFiles(folder, name)),
   ];
-  for (const path of listed) if (!kept.includes(path)) rmSync(path, { force: true });
+  for (const path of listed.filter((each) => !kept.includes(each)))
+    for (const file of [path, pdfBeside(path)]) rmSync(file, { force: true });
 }

@@ -1,4 +1,4 @@
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { makeFolder, writeFileAtomicallySync } from '../../util/files/output.ts';
 import { drawFigures, type PolicyDisplayNames } from '../figures/index.ts';
@@ -18,7 +18,13 @@ export function writeReportPageFiles(
     files.push(path);
   };
   for (const { name, panels } of drawn.figures) {
-    for (const [at, svg] of panels.entries()) write(panelPath(folder, name, at), svg);
+    for (const [at, svg] of panels.entries()) {
+      const path = panelPath(folder, name, at);
+      // A paper would go on showing the old results.
+      if (!existsSync(path) || readFileSync(path, 'utf8') !== svg)
+        rmSync(pdfBeside(path), { force: true });
+      write(path, svg);
+    }
   }
   write(join(folder, 'report.html'), reportPage(page, drawn));
   return files;
@@ -26,6 +32,10 @@ export function writeReportPageFiles(
 
 function panelPath(folder: string, figure: string, panel: number): string {
   return join(folder, 'figures', `${figure}${panel === 0 ? '' : `-${panel + 1}`}.svg`);
+}
+
+export function pdfBeside(svgPath: string): string {
+  return svgPath.replace(/\.svg$/, '.pdf');
 }
 
 function panelsOf(folder: string, figure: string): string[] {

@@ -19,6 +19,7 @@ import {
 } from '../figures/index.ts';
 import type { ResultRow } from '../store/result-row.ts';
 import { groupAcrossSeeds, type SeedGroup } from './comparison.ts';
+import { comparisonLabel } from './comparison-verdicts.ts';
 import { loadRun } from './load-run.ts';
 import { readMemoryTimeline } from './memory-timeline.ts';
 
@@ -47,8 +48,12 @@ export async function policyFigures(rows: readonly ResultRow[]): Promise<Figure[
   const place = where.filter(Boolean).join(', ');
   const ofFirstSeed = `Seed ${first.rows[0]!.seed}, ${place}.`;
   const ofAllSeeds = seeds > 1 ? `Means over ${seeds} seeds, ${place}.` : ofFirstSeed;
-  // An exported figure has no caption, so it says itself which seeds it shows.
-  const footnote = (text: string): string | undefined => (seeds > 1 ? text : undefined);
+  // An exported figure has no caption, so it says itself which seeds and which setting it shows.
+  const setting = comparisonLabel(first, groupAcrossSeeds(rows));
+  const footnote = (text: string): string[] => [
+    ...(setting === '' ? [] : `Only ${setting}`.split(', ')),
+    ...(seeds > 1 ? [text] : []),
+  ];
   const seed = `seed ${first.rows[0]!.seed}`;
   const allSeeds = withNote(ofAllSeeds, footnote(`Means of ${seeds} seeds, with 95 % intervals`));
   const oneSeed = withNote(ofFirstSeed, footnote(`Only ${seed} of ${seeds}`));
@@ -101,12 +106,14 @@ export function userLossText(summary: ResultRow['summary']): string {
   return Number.isFinite(minutes) ? `${minutesText(minutes)} minutes lost per user, ${errors}` : '';
 }
 
-function withNote(note: string, footnote: string | undefined): (figure: Figure) => Figure {
+function withNote(note: string, footnotes: readonly string[]): (figure: Figure) => Figure {
   return (figure) => ({
     ...figure,
     caption: `${figure.caption} ${note}`,
     draw: (styles) =>
-      figure.draw(styles).map((svg) => (footnote ? withFootnote(svg, footnote) : svg)),
+      figure
+        .draw(styles)
+        .map((svg) => footnotes.reduce((drawn, line) => withFootnote(drawn, line), svg)),
   });
 }
 

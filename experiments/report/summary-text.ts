@@ -1,6 +1,7 @@
 import { minutesText } from '../../sim/record/measures.ts';
 import { distinctValueFormatter, durationLabel, formatThreeDigits } from '../figures/index.ts';
 import type { ComparedField, Verdict } from './comparison-verdicts.ts';
+import { acrossSettings, costInGpuHours, costInWaiting } from './headline-context.ts';
 
 /**
  * With more policies than this, the report's opening sentences name only the best or worst ones.
@@ -43,11 +44,15 @@ export function summarizeVerdicts(verdicts: readonly Verdict[]): ReportSummary {
   for (const { policy } of comparable) unlike.delete(policy);
   const delays = rangesOf(mine, ({ medianDelayMs }) => medianDelayMs);
   const seers = new Set(mine.filter(({ knowsFuture }) => knowsFuture).map(({ policy }) => policy));
-  const findings = [
-    ...dailyWaits(mostTellingSetting(mine)),
+  const leading = [
+    ...dailyWaits(mostTellingSetting(mine), mine),
     ...(againstCulling(mine) ?? largestDifference(mine)),
+  ];
+  const cost = leading.length === 0 && saved[0] ? costInWaiting(saved[0].policy, mine) : '';
+  const findings = [
+    ...leading,
     ...(others.length === 0 && mine.length === 1 ? [hoursSentence(mine[0]!)] : []),
-    ...(saved.length > 0 ? [savedSentence(saved, baseline!)] : []),
+    ...(saved.length > 0 ? [savedSentence(saved, baseline!) + cost] : []),
     ...(tied.size > 0 ? [`In GPU-hours, ${baseline} ties with ${joined([...tied])}.`] : []),
     ...(delays.length > 0 ? [delaySentence(delays) + delayTies(mine)] : []),
   ];
@@ -116,7 +121,7 @@ function lostMinutes(each: Verdict): number {
  * Returns a sentence on the minutes lost, if the means differ noticeably. It compares the best
  * policy with the baseline or, if the baseline is best, with the next policy.
  */
-function dailyWaits(verdicts: readonly Verdict[]): string[] {
+function dailyWaits(verdicts: readonly Verdict[], all: readonly Verdict[]): string[] {
   const [base, next] = verdicts;
   if (base === undefined || next?.setting !== base.setting) return [];
   const worst = (each: Verdict): string =>
@@ -127,6 +132,7 @@ function dailyWaits(verdicts: readonly Verdict[]): string[] {
   if (!(Math.abs(lostMinutes(own) - lostMinutes(base)) >= NOTICED_MINUTES)) return [];
   const where = base.setting && ` (${base.setting})`;
   const [ownMinutes, baseMinutes] = [own, base].map((each) => minutesText(lostMinutes(each)));
+  const across = acrossSettings(own, 'dailyLostMinutes', all);
   const tiedWithBest = best.ties?.dailyLostMinutes ?? [];
   if (ties(own, base, 'dailyLostMinutes')) {
     const isBestInTie = tiedWithBest.includes(own === best ? base.policy : own.policy);
@@ -136,7 +142,7 @@ function dailyWaits(verdicts: readonly Verdict[]): string[] {
       ? ''
       : bestBeside(verdicts, [own, base], 'dailyLostMinutes', inMinutes);
     return [
-      `In the time that users lose, ${first.policy} ties with ${joined(rivals)}${where}: over ${base.seeds} seeds, the differences between their means may be chance.${rest}`,
+      `In the time that users lose, ${first.policy} ties with ${joined(rivals)}${where}: over ${base.seeds} seeds, the differences between their means may be chance.${rest}${across}`,
     ];
   }
   // Cells of one user can wait side by side and for days, so their waits can exceed a day.
@@ -152,7 +158,7 @@ function dailyWaits(verdicts: readonly Verdict[]): string[] {
       ? ` ${own.policy} ties with ${joined(tiedWithBest)}.`
       : bestBeside(verdicts, [own, base], 'dailyLostMinutes', inMinutes);
   return [
-    `Under ${own.policy}, ${loss}${ownWorst}, against ${baseMinutes}${baseWorst} under ${base.policy}${where}.${rest}`,
+    `Under ${own.policy}, ${loss}${ownWorst}, against ${baseMinutes}${baseWorst} under ${base.policy}${where}.${isBestAhead ? costInGpuHours(own) : ''}${rest}${across}`,
   ];
 }
 
@@ -239,8 +245,10 @@ function largestDifference(verdicts: readonly Verdict[]): string[] {
     if (gap.size > 0 && policy !== others[0]!.policy) continue;
     toBeat = Math.abs(gap.size);
     const best = bestBeside(verdicts, [own, base!], gap.field, (ms) => durationLabel(ms / 1000, 3));
+    const cost = gap.size < 0 ? costInGpuHours(own) : '';
+    const across = acrossSettings(own, gap.field, verdicts);
     sentences = [
-      `Under ${policy}, ${gap.text} under ${baseline}${setting && ` (${setting})`}.${best}`,
+      `Under ${policy}, ${gap.text} under ${baseline}${setting && ` (${setting})`}.${cost}${best}${across}`,
     ];
   }
   return sentences;

@@ -1,4 +1,4 @@
-import { readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { inflateSync } from 'node:zlib';
 import { split } from 'shlex';
@@ -35,6 +35,28 @@ test('report --pdf keeps Greek letters and minus signs, and refuses what the fon
   assert.match(codes('cost-3.pdf'), '<2212>');
   await nbos('compare --trace t --policies lcp --hosts 8 --name lcp=池 --out chinese');
   await refuses(split('report chinese --pdf'), /lacks the characters 池.*--font/, cwd);
+});
+
+test('figures name only the load that varies, and a changed figure loses its old PDF', async () => {
+  put(join(cwd, 'jobs.csv'), 'at,run,cards\n0,600,2\n60,600,2\n120,300,1\n');
+  const run = async (...policies: string[]): Promise<void> => {
+    const columns = 'submit=at:s,duration=run:s,gpus=cards';
+    const traces = [{ path: 'jobs.csv', import: { columns }, arrivalRate: [0.5, 2] }];
+    const clusters = [{ hosts: 1, gpusPerHost: 2, fixed: true }];
+    put(join(cwd, 'load.json'), JSON.stringify({ name: 'load', traces, policies, clusters }));
+    await nbos('experiment run load.json');
+  };
+  const has = (name: string): boolean => existsSync(join(cwd, 'results/load/figures', name));
+  await run('batch-fcfs');
+  const bars = textOf('results/load/figures/settings.svg');
+  for (const label of ['>arrival rate 0.5<', '>arrival rate 2<']) assert.match(bars, label);
+  assert.match(textOf('results/load/figures/overview.svg'), '>Only arrival rate 0.5<');
+  assert.match(textOf('results/load/results.csv'), ',jobs.csv arrivalRate=2,');
+  await nbos('report results/load --pdf');
+  await run('batch-fcfs');
+  assert.ok(has('load.pdf'), 'the figure is the same');
+  await run('batch-fcfs', 'batch-easy');
+  assert.equal([has('load.svg'), has('load.pdf')], [true, false]);
 });
 
 test('report --pdf exports the figures of demo --server', async () => {

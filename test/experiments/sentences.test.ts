@@ -40,6 +40,32 @@ test('the summary gives a range for several traces or clusters', () => {
   );
 });
 
+test('a headline counts all loads, and names the GPU-hours that a faster start has cost', () => {
+  const at = (setting: string, baseMs: number, ownMs: number, ties = {}): Verdict[] => [
+    { ...BASE, setting, medianDelayMs: baseMs },
+    { ...verdict('a', -0.23, ownMs), setting, ties },
+  ];
+  const [headline] = allSentences([
+    ...at('arrival rate 1', 1_000, 900, { medianDelayMs: ['reservation'] }),
+    ...at('arrival rate 2', 60_000, 70_000),
+    ...at('arrival rate 4', 600_000, 20_000),
+  ]);
+  assert.is(
+    headline,
+    'Under a, half of the cells started within 20 s, against 10 min under reservation (arrival rate 4).' +
+      ' a needed 23 % more GPU-hours for that.' +
+      ' Of all 3 settings, a did better in 1, did worse in 1 and tied in 1.',
+  );
+});
+
+test('a headline on saved GPU-hours names the longer waits', () => {
+  const slower = { ...verdict('a', 0.9, 100), gpuHours: 123, p99DelayMs: 40_000 };
+  assert.match(
+    allSentences([{ ...BASE, p99DelayMs: 20_000 }, slower])[0]!,
+    /^a needed 90 % fewer .* But under a, 99 % of the cells started within 40 s, against 20 s\.$/,
+  );
+});
+
 test('the summary states no saving for a policy that did not do the same work', () => {
   const sentences = allSentences([BASE, { ...verdict('a', 0.9, 100), isSameWork: false }]);
   assert.not.match(sentences.join(' '), /90 %/);

@@ -147,7 +147,7 @@ function isOfRun(name: string): boolean {
 
 /** The files in figures/ that the report of a run, or of a folder of runs, may have written. */
 const RUN_FIGURE =
-  /^(overview|gpus|gpu-memory|gpu-hours|delay-cdf|tct-cdf|steps|subscription(-ratio)?|cost)(-\d)?\.svg$/;
+  /^(overview|gpus|gpu-memory|gpu-hours|delay-cdf|tct-cdf|steps|subscription(-ratio)?|cost)(-\d)?\.(svg|pdf)$/;
 
 /** Removes the figures of a run's report, and no other file in figures/. */
 export function removeRunFigures(path: string): void {

@@ -17,7 +17,7 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
     ],
     'live/client/exec/sent-cells-journal.ts': [
       '`~/.local/state/nbos/cells/*.json`',
-      'the cells that `nbos exec` has appended to a notebook',
+      'the cells that `nbos exec` has appended to a notebook; `*.json.sent/` has those that it has just sent',
     ],
     'traces/runs/run-folder.ts': [
       '`run.json`',
