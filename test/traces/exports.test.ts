@@ -59,6 +59,31 @@ test('a JSON table of a known format needs no flag', async () => {
   assert.is(await detectFormat(file(JSON.stringify([{ ...job, ...times }]))), 'helios');
 });
 
+test('a Slurm job arrives when it became eligible, and a log without that time says so', async () => {
+  const at = (hour: number): string => `2026-02-02T0${hour}:00:00`;
+  const rows = [
+    ['JobID', 'Eligible', 'Submit', 'Start', 'End', 'AllocTRES'],
+    ['1', at(0), at(0), at(0), at(2), 'gres/gpu=1'],
+    ['2', at(2), at(0), at(3), at(4), 'gres/gpu=1'],
+    ['3', 'Unknown', at(1), at(4), at(5), 'gres/gpu=1'],
+    ['4', at(9), at(3), at(5), at(6), 'gres/gpu=1'],
+  ];
+  const log = (table: string[][]): string => table.map((row) => `${row.join('|')}\n`).join('');
+  const whole = await read(log(rows), '');
+  assert.equal(whole.jobs, ['1 0 7200', '3 3600 3600', '2 7200 3600', '4 10800 3600']);
+  assert.not.match(whole.notes, 'Eligible');
+  const { trace } = await loadTrace(file(log(rows)), { format: 'sacct', columns: 'submit=Submit' });
+  assert.equal([...trace.cells.submitMs], [0, 0, 3_600_000, 10_800_000]);
+  const without = await read(log(rows.map((row) => row.toSpliced(1, 1))), '');
+  assert.match(without.notes, 'the log has no column Eligible');
+  const time = { submission: 1.77e9, start: 1.77e9 + 90, end: 1.77e9 + 99, elapsed: 9 };
+  const tres = { allocated: [{ type: 'gres', name: 'gpu', count: 1 }] };
+  const jobs = [0, 60].map((late, job_id) => {
+    return { job_id, user: 'ann', tres, time: { ...time, eligible: time.submission + late } };
+  });
+  assert.equal((await read(JSON.stringify({ jobs }), '')).jobs, ['0 0 9', '1 60 9']);
+});
+
 test('loadTrace refuses fixed-width sacct output, and suggests --parsable2', async () => {
   const text = `       JobID              Submit    Elapsed  AllocTRES
 ------------ ------------------- ---------- ----------

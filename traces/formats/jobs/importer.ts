@@ -20,7 +20,7 @@ import {
 } from './headers.ts';
 import type { JobRows } from './job-rows.ts';
 import { JOB_FORMATS, type JobFormat, type JobFormatName } from './known-formats.ts';
-import { readJobs } from './read.ts';
+import { eligibleColumnOf, readJobs } from './read.ts';
 
 const MINUTE_MS = 60_000;
 
@@ -34,7 +34,9 @@ export function jobImporter<F extends TraceFormat>(format: F, known: JobFormat):
     const found = Object.keys(findColumns(added, header?.names ?? []));
     if (header !== undefined && found.length < Object.keys(added).length)
       checkColumns(added, header.names, context.path);
-    return importJobs(context, { ...known, columns: { ...known.columns, ...added } }, header);
+    const columns = { ...known.columns, ...added };
+    const eligible = added.submit === undefined ? known.eligible : undefined;
+    return importJobs(context, { ...known, columns, eligible }, header);
   };
   return {
     format,
@@ -131,6 +133,11 @@ export async function importJobs(
     notes.assume(
       'list-assumed',
       `the jobs are the list "${header.list}" (--json-list names another)`,
+    );
+  if (format.eligible !== undefined && eligibleColumnOf(format, header) === undefined)
+    notes.assume(
+      'eligible-missing',
+      'the log has no column Eligible, so jobs that waited for another job or a start time arrive too early, and wait too long',
     );
   if (format.assumed !== undefined) notes.assume('format-assumed', format.assumed);
   if (found.end !== undefined && found.start === undefined && found.duration === undefined)

@@ -29,6 +29,11 @@ export interface JobFormat {
    * be Unix time in ms or a finer unit are still read in that unit.
    */
   readonly prefersSeconds?: boolean;
+  /**
+   * Columns of the time from which a job might start, as after the jobs that it depends on. The
+   * first one in the file is the job's arrival.
+   */
+  readonly eligible?: readonly string[] | undefined;
   /** the column of a job's time limit in seconds, which stands in for an unknown run time */
   readonly timeLimit?: string;
   /** true if a job id may appear in several rows, one for each attempt of a requeued job */
@@ -222,6 +227,7 @@ export const JOB_FORMATS = {
     },
     mayLack: true,
     mayRepeat: true,
+    eligible: ['Eligible'],
     isPart: isSlurmStep,
     gpusOf: createSacctGpuReader,
   },
@@ -237,6 +243,7 @@ export const JOB_FORMATS = {
       gpus: 'tres.allocated:tres',
       priority: ['priority.number', 'priority'],
     },
+    eligible: ['time.eligible:s', 'time.eligible.number:s'],
     mayLack: true,
     mayRepeat: true,
   },
@@ -251,6 +258,7 @@ export const JOB_FORMATS = {
       gpus: 'tres_alloc:tres',
       priority: 'priority',
     },
+    eligible: ['time_eligible'],
     prefersSeconds: true,
     mayLack: true,
     hasOpenEnds: true,

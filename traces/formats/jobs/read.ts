@@ -8,7 +8,7 @@ import { ambiguousDateParts, type DateOrder, mayBeRepeatedHour } from '../../tab
 import { gpuMillisOf, MAX_GPUS, MS_PER_S, warnOfGuessedEncoding } from '../gpu-and-time-fields.ts';
 import { GpusPerResourceUnit } from '../gpu-resources.ts';
 import type { ImportContext } from '../importer.ts';
-import type { FieldColumns, JobField } from './columns.ts';
+import { type ColumnWithUnit, type FieldColumns, findColumns, type JobField } from './columns.ts';
 import { JobAmountReader, JobTextReader, RequestedColumns } from './field-readers.ts';
 import { type InternedTextColumn, JobRows } from './job-rows.ts';
 import type { JobFormat } from './known-formats.ts';
@@ -91,6 +91,13 @@ export async function readJobs(
   return read;
 }
 
+export function eligibleColumnOf(
+  { eligible = [] }: JobFormat,
+  { names }: Header,
+): ColumnWithUnit | undefined {
+  return findColumns({ submit: eligible }, names).submit?.[0];
+}
+
 function roundedIfGiven(value: number): number | undefined {
   return Number.isNaN(value) ? undefined : Math.round(value);
 }
@@ -142,6 +149,7 @@ class JobReader {
   readonly #context: ImportContext;
   readonly #format: JobFormat;
   readonly #submit: TimeColumnParser | undefined;
+  readonly #eligible: TimeColumnParser | undefined;
   readonly #start: TimeColumnParser | undefined;
   readonly #end: TimeColumnParser | undefined;
   readonly #duration: TimeColumnParser | undefined;
@@ -215,6 +223,14 @@ class JobReader {
     const amount = (field: JobField, mayLack: boolean): JobAmountReader | undefined =>
       found[field] && new JobAmountReader(columns, field, found[field], mayLack, tres);
     this.#submit = time('submit');
+    const eligible = eligibleColumnOf(format, header);
+    this.#eligible =
+      eligible &&
+      new TimeColumnParser(
+        columns.positionOf(eligible),
+        { ...eligible, unit: eligible.unit || shared },
+        { isLength: false, mayLack: true },
+      );
     this.#start = time('start');
     this.#duration = time('duration');
     this.#end = this.#duration === undefined ? time('end') : undefined;
@@ -282,6 +298,9 @@ class JobReader {
     if (isOlder) submit = start = start || 0;
     else if (start === 0 && submit >= SURELY_A_DATE) start = Number.NaN;
     if (start! < submit) this.#expectClockChange(row, this.#start!, this.#submit!, start!, submit);
+    // A job that was started again can have the time at which its next attempt became eligible.
+    const eligible = this.#eligible?.read(row) ?? Number.NaN;
+    if (eligible > submit && !(eligible > start!)) submit = eligible;
     const shape = this.#shapeOf(row);
     const began = start ?? submit;
     const isTimedByEnds = this.#hasOnlyEnd(row);
