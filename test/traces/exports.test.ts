@@ -72,8 +72,6 @@ test('a Slurm job arrives when it became eligible, and a log without that time s
   const whole = await read(log(rows), '');
   assert.equal(whole.jobs, ['1 0 7200', '3 3600 3600', '2 7200 3600', '4 10800 3600']);
   assert.not.match(whole.notes, 'Eligible');
-  const { trace } = await loadTrace(file(log(rows)), { format: 'sacct', columns: 'submit=Submit' });
-  assert.equal([...trace.cells.submitMs], [0, 0, 3_600_000, 10_800_000]);
   const without = await read(log(rows.map((row) => row.toSpliced(1, 1))), '');
   assert.match(without.notes, 'the log has no column Eligible');
   const time = { submission: 1.77e9, start: 1.77e9 + 90, end: 1.77e9 + 99, elapsed: 9 };

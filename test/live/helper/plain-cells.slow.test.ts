@@ -28,6 +28,7 @@ const OUTCOMES = {
     'method of a stream',
     'profiler',
     'open socket',
+    'small shared memory',
     'shared memory',
   ],
   'checked, found': [

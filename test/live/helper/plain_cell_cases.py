@@ -165,6 +165,8 @@ CASES = {
     'open socket': Case('import socket; link = socket.socket()', after='link.close(); del link'),
     'audit hook': Case('sys.addaudithook(lambda event, args: event == "exec" and note())',
                        after=None),
+    'small shared memory': Case('import mmap, numpy\nfew = numpy.frombuffer(mmap.mmap(-1, 64))',
+                                after=None),
     'shared memory': Case('import mmap, numpy\nshared = numpy.frombuffer(mmap.mmap(-1, 1 << 20))',
                           after=None),
 }

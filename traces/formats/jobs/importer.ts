@@ -34,9 +34,7 @@ export function jobImporter<F extends TraceFormat>(format: F, known: JobFormat):
     const found = Object.keys(findColumns(added, header?.names ?? []));
     if (header !== undefined && found.length < Object.keys(added).length)
       checkColumns(added, header.names, context.path);
-    const columns = { ...known.columns, ...added };
-    const eligible = added.submit === undefined ? known.eligible : undefined;
-    return importJobs(context, { ...known, columns, eligible }, header);
+    return importJobs(context, { ...known, columns: { ...known.columns, ...added } }, header);
   };
   return {
     format,

@@ -33,7 +33,7 @@ export interface JobFormat {
    * Columns of the time from which a job might start, as after the jobs that it depends on. The
    * first one in the file is the job's arrival.
    */
-  readonly eligible?: readonly string[] | undefined;
+  readonly eligible?: readonly string[];
   /** the column of a job's time limit in seconds, which stands in for an unknown run time */
   readonly timeLimit?: string;
   /** true if a job id may appear in several rows, one for each attempt of a requeued job */

@@ -33,6 +33,8 @@ from .activity import THREAD_CLOCK, is_service_thread
 UNLISTED_HOOKS = re.compile(r'addaudithook|asyncio|\bawait\b|ioloop|\bsignal\.signal\b', re.I)
 # A value that cannot be saved, such as a socket or a widget, may have callbacks of its own.
 LIVE_PINS = frozenset(('value', 'widget'))
+SHARED_DATA = re.compile(
+    rb' r[w-]-s \S+ \S+ \d+ +(?! |/dev/(nvidia|dri/|shm/sem\.)|.*/gconv/|.*/locale/)')
 MONITORING_TOOLS = range(6)
 # The CUDA driver's threads wake up several times a second. A cell's end waits for their work.
 DRIVER_THREADS = b'cuda'
@@ -125,7 +127,7 @@ def is_driver_thread(thread: int) -> bool:
 
 
 def has_hooks() -> bool:
-    """Whether running any cell, or waiting for one, may call code of the user or an extension."""
+    """Whether running any cell, or waiting for one, may call other code or change a variable."""
     events = (each for hooked in HELPER.shell.events.callbacks.values() for each in hooked)
     monitoring = getattr(sys, 'monitoring', None)
     return bool(
@@ -135,7 +137,13 @@ def has_hooks() -> bool:
         or HELPER.kernel.eventloop or figure_managers()
         or any(getattr(sys, name) is not STREAMS[name] for name in ('stdout', 'stderr'))
         or any(pin.kind in LIVE_PINS for pin in HELPER.pins)
-        or any(True for _ in users_hooks()))
+        or maps_shared_memory() or any(True for _ in users_hooks()))
+
+
+def maps_shared_memory() -> bool:
+    """Whether another process may write into a variable. Semaphores and devices hold no values."""
+    with open('/proc/self/maps', 'rb') as maps:
+        return SHARED_DATA.search(maps.read()) is not None
 
 
 def users_hooks() -> Iterator[object]:
