@@ -84,7 +84,9 @@ function stillWaitsForMemory(
   const isAnyChange = freed === ALL_GPU_BITS;
   if (dependsOnOtherGpus(wait.cause) && (isShort || isAnyChange)) return false;
   const gpus = (wait.gpus[replica] ?? 0) & freed;
-  if (isShort ? isAnyChange || gpus !== 0 : hasRoomByTotals(state, cell, replica, gpus))
+  // Plain sharing books no memory, so its totals say nothing.
+  const usesTotals = !isShort && state.config.gpuSharing === 'managed';
+  if (usesTotals ? hasRoomByTotals(state, cell, replica, gpus) : isAnyChange || gpus !== 0)
     return false;
   // Cells are retried at the same moments, so that they keep their order.
   const retryAt = wait.plannedAt - (wait.plannedAt % REPLAN_INTERVAL_MS) + REPLAN_INTERVAL_MS;
