@@ -343,7 +343,8 @@ test('the journal has what a plan needs to queue a job, and its time limit as es
   const { cpus, timeMs, sharesGpu, jobsInLine, machine } = job!;
   assert.equal([cpus, timeMs, sharesGpu, jobsInLine], [1, 420_000, false, 4]);
   assert.is(machine.cpus, hostCpusAndMemory(false).cpus);
-  const estimates = lines.flatMap((line) =>
+  // An earlier kernel may have had the same session number.
+  const estimates = lines.slice(lines.indexOf(named!)).flatMap((line) =>
     line.t === 'event' && line.event.kind === 'cell-submitted' && line.event.session === session
       ? line.event.expectedMs
       : [],
@@ -351,7 +352,8 @@ test('the journal has what a plan needs to queue a job, and its time limit as es
   assert.equal(estimates, [420_000]);
   const planned = await nbos('plan --target delay.p99<1h --policies shared --seeds 1'.split(' '))
     .ended;
-  assert.match(planned.stdout, /^shared +1 /m, planned.stderr);
+  // The policy keeps three replicas, so no plan has fewer hosts.
+  assert.match(planned.stdout, /^shared +3 /m, planned.stderr);
 });
 
 test.run();
