@@ -24,6 +24,7 @@ import {
 import { defaultWorkerCount } from '../../experiments/run/heap-limits.ts';
 import { type ExperimentOutcome, runExperiment } from '../../experiments/run/runner.ts';
 import { shardOf } from '../../experiments/run/shard.ts';
+import { summaryAsJson } from '../../sim/record/summary.ts';
 import type { ScenarioName } from '../../sim/scenarios.ts';
 import type { LoadedTrace } from '../../traces/formats/load.ts';
 import { interruptController } from '../../util/async/ctrl-c-controller.ts';
@@ -149,7 +150,7 @@ function plainComparison({ policies, runs, ...compared }: ComparedPolicies): unk
         return { name, label, unit, value, difference };
       }),
     })),
-    runs,
+    runs: runs.map((run) => ({ ...run, summary: summaryAsJson(run.summary) })),
     warnings,
     differingOptions: options?.rows ?? [],
   };

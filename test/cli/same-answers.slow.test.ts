@@ -8,7 +8,7 @@ import type { JournalLine, JournalStart } from '../../core/record/journal.ts';
 import { defaultResourcesForGpus } from '../../core/state/resources.ts';
 import { loadLiveWhatIfBasis, measureFidelity } from '../../experiments/fidelity/fidelity.ts';
 import { writeRecordedRun } from '../../experiments/fidelity/write-run.ts';
-import type { RunSummary } from '../../sim/record/summary.ts';
+import { summaryAsJson } from '../../sim/record/summary.ts';
 import { basisFromJson, basisToJson, type WhatIfBasis } from '../../sim/recorded/what-if-input.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { TraceBuilder } from '../../traces/native/trace-builder.ts';
@@ -57,7 +57,10 @@ async function onPage(basis: WhatIfBasis, policy: string, hosts: number) {
   );
   if (answer.kind === 'refused') throw new Error(answer.trouble);
   if (typeof answer.unchanged === 'string') throw new Error(answer.unchanged);
-  return { changed: answer.changed.summary, unchanged: answer.unchanged.summary };
+  return {
+    changed: summaryAsJson(answer.changed.summary),
+    unchanged: summaryAsJson(answer.unchanged.summary),
+  };
 }
 
 for (const seed of seedsWith(seedCount(12), [])) {
@@ -76,7 +79,7 @@ for (const seed of seedsWith(seedCount(12), [])) {
     ].join(' ');
     const scenario = dice.of(['', '--fixed', '--scenario fixed', '--scenario cloud']);
     const nbos = async (line: string) => JSON.parse(await works(`${line} --json`.split(/ +/), cwd));
-    const simulate = async (policy: string, flags: string): Promise<RunSummary> =>
+    const simulate = async (policy: string, flags: string) =>
       (await nbos(`simulate --trace trace ${cluster} --policy ${policy} ${flags}`)).summary;
     const unchanged = await simulate(viewed, `${scenario} --hosts ${hosts} --out run`);
     const changed = await simulate(other, `${scenario} --hosts ${otherHosts}`);
@@ -124,7 +127,7 @@ for (const seed of seedsWith(seedCount(12), [])) {
     await writeRecordedRun({ folder, journal, name: 'run', replace: false, provenance: {} });
     const basis = await loadLiveWhatIfBasis(folder);
     const { simulated } = await measureFidelity(folder, { seeds: 1 });
-    assert.equal((await onPage(basis, policy, 0)).changed, simulated);
+    assert.equal((await onPage(basis, policy, 0)).changed, summaryAsJson(simulated));
 
     const [start, ...lines] = journal
       .trimEnd()

@@ -83,6 +83,12 @@ check('the debugger stops at a breakpoint, and shows variables', async () => {
     .click();
   await ann.getByText('result 42').waitFor();
   await ann.getByTitle('Disable Debugger').first().click();
+  // Otherwise each later load would offer to restore this cell, unless autosave came first.
+  const saved = ann.waitForResponse(
+    (each) => each.request().method() === 'PUT' && /contents\/.*\.ipynb/.test(each.url()),
+  );
+  await ann.getByTitle(/^Save and create checkpoint/).click();
+  assert.is((await saved).status(), 200);
 });
 
 check('a large file is uploaded in chunks, and downloaded', async () => {
