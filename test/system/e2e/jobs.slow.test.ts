@@ -344,7 +344,8 @@ test('the journal has what a plan needs to queue a job, and its time limit as es
   assert.equal([cpus, timeMs, sharesGpu, jobsInLine], [1, 420_000, false, 4]);
   assert.is(machine.cpus, hostCpusAndMemory(false).cpus);
   // An earlier kernel may have had the same session number.
-  const estimates = lines.slice(lines.indexOf(named!)).flatMap((line) =>
+  const later = lines.slice(lines.indexOf(named!));
+  const estimates = later.flatMap((line) =>
     line.t === 'event' && line.event.kind === 'cell-submitted' && line.event.session === session
       ? line.event.expectedMs
       : [],
