@@ -47,7 +47,7 @@ export class SimulatedJobs implements JobSite<SimulatedJob> {
   readonly #machine: CpuAndMemory;
   /** the jobs that have a kernel, and the first queued job of each line, by session */
   readonly #visible = new Map<number, SimulatedJob>();
-  /** Each line's queued jobs. Those behind the first cannot start, so a pass need not see them. */
+  /** Queued jobs, in groups that start in submission order. Only a group's first job can start. */
   readonly #lines = new Map<string, Set<SimulatedJob>>();
   #isPassDue = false;
 

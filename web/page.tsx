@@ -46,7 +46,7 @@ import { WorkloadsSection } from './workloads/workloads.tsx';
 
 const root = document.getElementById('page');
 
-/** The page that is shown. Only administrators have People and Hosts, and only others a home. */
+/** The page to show. People and Hosts are for administrators, the home page for other users. */
 const shownPage = computed((): PageName | 'home' => {
   const isAdmin = systemStatus.value?.user?.admin;
   if (isAdmin === true) return selectedPage.value ?? 'dashboard';

@@ -2,11 +2,11 @@ import { markHostDirty } from '../state/dirty-marks.ts';
 import type { Execution } from '../state/execution.ts';
 import type { SchedulerState } from '../state/state.ts';
 
-/** Usage averages change and time slices end without any event, so a timer stands in for one. */
+/** The timer that ranks waiting cells again: usage and time slices change without any event. */
 
 const RANKINGS_PER_SLICE = 8;
 const MIN_PERIOD_MS = 100;
-/** The longest period while somebody has only just run a cell. */
+/** The longest time between two rankings while a recently submitted cell waits. */
 export const MAX_RANKING_PERIOD_MS = 5_000;
 /** A cell's turn may come late by this part of the cell's age, which is a minute in an hour. */
 const LATE_SHARE = 1 / 60;
@@ -30,7 +30,7 @@ export function armRankingTimer(state: SchedulerState, actedAt: number): void {
   state.effects.push({ kind: 'set-timer', timer: 'turns', key: 0, at });
 }
 
-/** A late end of a first time slice would give a starving cell several times its due. */
+/** The time until a running cell's first time slice ends. The timer must not fire after that. */
 function untilSliceEndsMs({ up, runs, now, config }: SchedulerState): number {
   let ms = Infinity;
   for (const host of up)

@@ -64,7 +64,7 @@ export class PageUpdates extends UserSockets {
   }
 
   /**
-   * Upgrades an authenticated request. Returns false if the path is another.
+   * Opens a page's update WebSocket. Returns false if the request is for a different path.
    * @throws HttpError 429
    */
   take(path: string, pass: AuthResult, ...upgrade: UpgradeRequest): boolean {

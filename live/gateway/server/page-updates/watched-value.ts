@@ -8,7 +8,7 @@ export class WatchedValue {
   #version = 0;
   /** the value as JSON; '' after an error */
   #text = '';
-  /** a copy of the value, which the gateway's later work cannot change; undefined after an error */
+  /** a deep copy of the last value read, to compute the next change; undefined after an error */
   #copy: unknown;
   /** the update for a page that has any version or none, as JSON */
   #whole = '';
