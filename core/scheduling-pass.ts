@@ -22,7 +22,7 @@ const MAX_ROUNDS = 1_000_000;
 export function runSchedulingPass(state: SchedulerState): void {
   const { marks, policy } = state;
   const hasQueueHooks = (policy.onQueue ?? policy.onArrival) !== undefined;
-  let actedAt = -Infinity;
+  let wasRanked = false;
   for (let round = 0; round === 0 || marks.any; round++) {
     assert(round < MAX_ROUNDS, 'decisions follow from decisions without an end');
     marks.any = false;
@@ -32,7 +32,8 @@ export function runSchedulingPass(state: SchedulerState): void {
     if (state.hasQuotas) applyQuotas(state);
     // With fair sharing, order the waiting cells by their users' recent GPU usage.
     const isContested = state.takesTurns && mayTurnsChange(state);
-    if (isContested) actedAt = Math.max(actedAt, rankCells(state));
+    if (isContested) rankCells(state);
+    wasRanked ||= isContested;
     // A policy may order the queue anew before cells are tried, and preempt for those that wait.
     const arrivals = hasQueueHooks ? announceCells(state) : undefined;
     // Cells get GPUs: on a replica's host, by moving a replica, or they wait in the queue.
@@ -49,7 +50,7 @@ export function runSchedulingPass(state: SchedulerState): void {
     // Scale the cluster out or in to match the load.
     scaleCluster(state);
   }
-  if (state.takesTurns) armRankingTimer(state, actedAt);
+  if (wasRanked) armRankingTimer(state);
 }
 
 /** Whether anything has happened that could give a waiting cell its turn. */

@@ -28,10 +28,11 @@ export function parkedProcessesToEnd<K extends GpuProcess>(
   for (const each of parked) excess += each.keptMb;
   const displaced: K[] = [];
   if (excess <= 0) return displaced;
-  for (const each of [...parked].sort(byTerminationOrder)) {
-    // A restartable process does not evict one that was used more recently.
-    const yields = each.canRestart && (!proc.canRestart || each.turn < proc.turn);
-    if (excess <= 0 || !yields || !mayEnd(each)) continue;
+  // A restartable process does not evict one that was used more recently.
+  const yields = (each: K): boolean =>
+    each.canRestart && (!proc.canRestart || each.turn < proc.turn) && mayEnd(each);
+  for (const each of parked.filter(yields).sort(byTerminationOrder)) {
+    if (excess <= 0) break;
     displaced.push(each);
     excess -= each.keptMb;
   }

@@ -17,8 +17,8 @@ interface Holder {
   readonly devices: number;
   readonly gpuMillis: number;
   readonly priority: number;
-  /** Infinity for a cell that may give way whatever its user's standing is */
-  readonly standing: number;
+  /** Infinity for a cell that may give way whatever its user's usage is */
+  readonly usage: number;
   /** whether a new cell that outranks it could suspend it now, given enough host memory */
   readonly isDue: boolean;
   /** the host memory that a waiting cell must free, by resuming, before this one can be parked */
@@ -45,8 +45,8 @@ export class PreemptionHostFilter {
     if (urgency === URGENCY.interrupted || (urgency === URGENCY.starved && consent === 'later'))
       return true;
     const { hosts, up } = this.#state;
-    const standing = urgency <= URGENCY.fresh ? -1 : weightedUsageAfterSlice(this.#state, cell);
-    const suffices = (id: number): boolean => this.#suffices(cell, standing, consent, hosts[id]!);
+    const usage = urgency <= URGENCY.fresh ? -1 : weightedUsageAfterSlice(this.#state, cell);
+    const suffices = (id: number): boolean => this.#suffices(cell, usage, consent, hosts[id]!);
     return cell.state === 'suspended' ? suffices(cell.ranOn) : up.some(suffices);
   }
 
@@ -54,13 +54,13 @@ export class PreemptionHostFilter {
     this.#holders[host] = undefined;
   }
 
-  #suffices(cell: Execution, standing: number, consent: WeakestUsefulVerdict, host: Host): boolean {
+  #suffices(cell: Execution, usage: number, consent: WeakestUsefulVerdict, host: Host): boolean {
     const freedMb = mbFreedOnResume(host, cell);
     const { priority } = cell.turn!;
     let devices = 0;
     let gpuMillis = 0;
     for (const holder of (this.#holders[host.id] ??= this.#holdersOn(host))) {
-      if (holder.standing <= standing && holder.priority >= priority) continue;
+      if (holder.usage <= usage && holder.priority >= priority) continue;
       if (holder.lackingMb > freedMb || (consent === 'now' && !holder.isDue)) continue;
       devices |= holder.devices;
       gpuMillis += holder.gpuMillis;
@@ -82,7 +82,7 @@ export class PreemptionHostFilter {
         devices: leasedDeviceBits(each),
         gpuMillis: gpuMillisFreedByVictim(each),
         priority: userPriorityOfCell(state, each),
-        standing: givesWay || isJob ? Number.POSITIVE_INFINITY : weightedUsageOf(state, each),
+        usage: givesWay || isJob ? Number.POSITIVE_INFINITY : weightedUsageOf(state, each),
         isDue: givesWay || objectionByTime(state, each, URGENCY.fresh) === undefined,
         lackingMb: isLeaving || usedMb < 1 ? 0 : usedMb + contextsMbOf(state, each) - roomMb,
       });

@@ -11,18 +11,21 @@ export function sharedGpuChargeMillis(
   state: SchedulerState,
   host: Host,
   proc: TrackedProcess,
+  workers = countWorkersByGpu(state, host),
 ): number {
   // A cell has all of a GPU that cannot be shared, whether it uses it or not.
   if (proc.claim !== undefined && !isShareable(host.gpus[proc.cards[0]!])) return 1000;
   if (!isAtWork(state, proc)) return 0;
   let gpuMillis = 0;
-  for (const gpu of proc.cards) {
-    let users = 0;
-    for (const each of host.processes)
-      if ((each.devices & (1 << gpu)) !== 0 && isAtWork(state, each)) users++;
-    gpuMillis += Math.floor(1000 / users);
-  }
+  for (const gpu of proc.cards) gpuMillis += Math.floor(1000 / workers[gpu]!);
   return gpuMillis;
+}
+
+function countWorkersByGpu(state: SchedulerState, { gpus, processes }: Host): number[] {
+  const workers = gpus.map(() => 0);
+  for (const proc of processes)
+    if (isAtWork(state, proc)) for (const gpu of proc.cards) workers[gpu] = (workers[gpu] ?? 0) + 1;
+  return workers;
 }
 
 function isAtWork({ executions, sessions }: SchedulerState, proc: TrackedProcess): boolean {
@@ -34,10 +37,11 @@ function isAtWork({ executions, sessions }: SchedulerState, proc: TrackedProcess
 
 /** Updates what the host's shared GPUs add to their users' fair-share usage. */
 export function chargeSharedGpuUsers(state: SchedulerState, host: Host): void {
+  const workers = countWorkersByGpu(state, host);
   for (const proc of host.processes) {
     if (!proc.charged && proc.claim === undefined && !proc.isWorking) continue;
     const session = state.sessions[proc.session]!;
-    const gpuMillis = sharedGpuChargeMillis(state, host, proc);
+    const gpuMillis = sharedGpuChargeMillis(state, host, proc, workers);
     const isBackground =
       gpuMillis > 0 && state.executions.slots[session.active]?.turn?.isBackground;
     setProcessUsageCharge(

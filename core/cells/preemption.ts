@@ -17,8 +17,6 @@ import { removeFromGpuQueue } from './queue-for-gpus.ts';
 import { requestSuspension } from './suspension.ts';
 import { startAsPlanned } from './try-start.ts';
 
-/** The number of waiting cells that may preempt others in one pass. Bounds the work per event. */
-const MAX_CLAIMANTS = 64;
 /** With up to this many waiting cells, each of them looks for victims at every event. */
 const SHORT_QUEUE = 3;
 
@@ -28,7 +26,7 @@ const SHORT_QUEUE = 3;
  */
 export function preemptCells(state: SchedulerState): void {
   if (state.queue.size === 0 || !mayPreempt(state)) return;
-  const claimants = state.queue.front(MAX_CLAIMANTS);
+  const claimants = state.queue.front();
   const filter = new PreemptionHostFilter(state);
   // Whole GPUs stand idle while they are reserved, so only one cell may reserve them in advance.
   let mayAwait = true;

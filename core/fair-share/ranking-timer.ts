@@ -14,14 +14,17 @@ const LATE_SHARE = 1 / 60;
 const MAX_LATE_SLICES = 5;
 
 /**
- * Sets the timer while cells wait for running ones, or brings it forward for a new cell. `actedAt`
- * is the result of `rankCells`.
+ * Sets the timer while cells wait for running ones, or brings it forward for a new cell. Only the
+ * cells at the front of the queue can get a turn, so only their age counts.
  */
-export function armRankingTimer(state: SchedulerState, actedAt: number): void {
+export function armRankingTimer(state: SchedulerState): void {
   const { now, queue, config, rankingAt } = state;
   if (queue.size === 0 || state.totals.running === 0) return;
   const wanted = Math.floor(config.timeSliceMs / RANKINGS_PER_SLICE) || MAX_RANKING_PERIOD_MS;
   const shortestMs = Math.max(MIN_PERIOD_MS, Math.min(MAX_RANKING_PERIOD_MS, wanted));
+  if (rankingAt !== -1 && rankingAt <= now + shortestMs) return;
+  let actedAt = -Infinity;
+  for (const cell of queue.front()) actedAt = Math.max(actedAt, watchedSince(state, cell));
   const lateMs = Math.min(LATE_SHARE * (now - actedAt), MAX_LATE_SLICES * config.timeSliceMs);
   const periodMs = lateMs > shortestMs ? Math.min(lateMs, untilSliceEndsMs(state)) : 0;
   const at = now + Math.max(shortestMs, Math.floor(periodMs));
@@ -42,7 +45,7 @@ function untilSliceEndsMs({ up, runs, now, config }: SchedulerState): number {
 }
 
 /** Since when the queued cell's user has been waiting for its result, or has last acted on it. */
-export function watchedSince({ now }: SchedulerState, cell: Execution): number {
+function watchedSince({ now }: SchedulerState, cell: Execution): number {
   if (cell.state !== 'suspended') return cell.waitingSince;
   return hasUserActed(cell) ? now : cell.executedAt;
 }

@@ -8,10 +8,10 @@ import {
   currentUserShare,
   fairShareUserOf,
   refreshUserShare,
+  standingOf,
   URGENCY,
 } from '../state/user-fair-share.ts';
 import { rankJobsBehindOwnWork } from './job-order.ts';
-import { watchedSince } from './ranking-timer.ts';
 
 /** Ranks the waiting cells by their users' fair shares. */
 
@@ -62,60 +62,60 @@ export function userWeightOfCell(
 }
 
 /**
- * Ranks the cells of the users whose usage or cells have changed, and sorts the wait queue. The
- * usage of all other users decays at one rate, so their cells are ranked only at the timer.
- * Returns the latest `watchedSince` of the ranked cells.
+ * Ranks the cells of the users whose usage or cells have changed, and moves them in the wait queue.
+ * The timer adds the cells whose urgency can rise with time. A starving cell keeps its place until
+ * an event concerns its user, so the timer's cost does not grow with a queue that is hours long.
  */
-export function rankCells(state: SchedulerState): number {
+export function rankCells(state: SchedulerState): void {
   const { marks, queue, sessions, executions } = state;
   const users = new Set(takeDirtyMarks(marks.users));
-  if (queue.size + marks.cells.length === 0) return -Infinity;
+  if (queue.size + marks.cells.length === 0) return;
   const include = ({ session }: Execution): void => {
     if (sessions[session] !== undefined) users.add(fairShareUserOf(sessions[session]));
   };
   for (const slot of marks.cells) include(executions.slots[slot]!);
   if (state.rankingAt === -1)
-    queue.forEach((cell) => {
-      if (!isRankFinal(state, cell)) include(cell);
-    });
+    for (const cell of queue.back(({ turn }) => turn!.urgency > URGENCY.starved)) include(cell);
   const weights = state.contenders!.totalWeight();
-  const hasNewcomer = marks.cells.some((slot) => executions.slots[slot]!.waitingSince === -1);
-  let actedAt = hasNewcomer ? state.now : -Infinity;
-  for (const user of users) actedAt = Math.max(actedAt, rankUser(state, user, weights));
-  if (actedAt !== -Infinity) queue.sortAgain();
-  return actedAt;
+  const moved: Execution[] = [];
+  for (const user of users) rankUser(state, user, weights, moved);
+  if (moved.length > 0) queue.move(moved);
 }
 
-/** A starving cell of a user who has never had a GPU cannot rise, and only an event lowers it. */
-function isRankFinal({ shares, sessions }: SchedulerState, { turn, session }: Execution): boolean {
-  return turn!.urgency === URGENCY.starved && !shares.has(fairShareUserOf(sessions[session]!));
-}
-
-/** Sets the sort keys of the user's cells that do not run. Returns as `rankCells` does. */
-function rankUser(state: SchedulerState, user: number, weights: number): number {
+/** Sets the sort keys of the user's cells that do not run. Adds to `moved` the queued ones that change. */
+function rankUser(state: SchedulerState, user: number, weights: number, moved: Execution[]): void {
   const cells = state.contenders!.cellsOf(user);
-  const { weight, priority, lately, early } = currentUserShare(state, user);
+  if (cells.every(isRunning)) return;
+  const { weight, priority, early } = currentUserShare(state, user);
+  const standing = standingOf(state, user);
   const dueGpuMillis = (state.totals.provisionedGpuMillis * weight) / weights;
   let suspended = 0;
   for (let at = 0; at < cells.length && suspended < MAX_SUSPENDED; at++)
     if (fillsMemory(cells[at]!)) suspended++;
   const pilesUp = suspended === MAX_SUSPENDED;
-  let hasJobs = false;
-  let actedAt = -Infinity;
+  const urgencies = cells.map(({ turn }) => turn!.urgency);
   for (const cell of cells) {
-    if (cell.state === 'running' || cell.state === 'suspending') continue;
-    const turn = cell.turn!;
-    const earlyShare = turn.isJob ? JOB_EARLY_SHARE : EARLY_SHARE;
+    if (isRunning(cell)) continue;
+    const earlyShare = cell.turn!.isJob ? JOB_EARLY_SHARE : EARLY_SHARE;
     const hasCredit =
       early <= earlyShare * dueGpuMillis && (cell.state === 'suspended' || !pilesUp);
-    turn.urgency = urgencyOf(state, cell, hasCredit);
-    turn.priority = priority;
-    turn.standing = lately / weight;
-    hasJobs ||= turn.isJob === true;
-    if (cell.waitingSince !== -1) actedAt = Math.max(actedAt, watchedSince(state, cell));
+    cell.turn!.urgency = urgencyOf(state, cell, hasCredit);
   }
-  if (hasJobs) rankJobsBehindOwnWork(cells);
-  return actedAt;
+  if (cells.some(({ turn }) => turn!.isJob)) rankJobsBehindOwnWork(cells);
+  for (let at = 0; at < cells.length; at++) {
+    const cell = cells[at]!;
+    const turn = cell.turn!;
+    const isSame =
+      turn.urgency === urgencies[at] && turn.priority === priority && turn.standing === standing;
+    if (isSame || isRunning(cell)) continue;
+    turn.priority = priority;
+    turn.standing = standing;
+    if (cell.waitingSince !== -1) moved.push(cell);
+  }
+}
+
+function isRunning({ state }: Execution): boolean {
+  return state === 'running' || state === 'suspending';
 }
 
 function fillsMemory({ state, turn }: Execution): boolean {

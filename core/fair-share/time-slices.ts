@@ -87,7 +87,7 @@ function objectionByRank(
   claimant: Execution,
   victim: Execution,
 ): PreemptionObjection | undefined {
-  const { urgency, priority, standing, isBackground } = claimant.turn!;
+  const { urgency, priority, isBackground } = claimant.turn!;
   const isOwn = haveSameUser(state, claimant, victim);
   if (isOwn && mustJobWaitBehindUser(claimant)) return 'own-work';
   if (urgency <= URGENCY.starved) return undefined;
@@ -96,20 +96,20 @@ function objectionByRank(
   const victimPriority = userPriorityOfCell(state, victim);
   if (priority !== victimPriority) return priority > victimPriority ? undefined : 'priority';
   if (urgency === URGENCY.fresh) return undefined;
-  const victimStanding = weightedUsageOf(state, victim);
-  if (weightedUsageAfterSlice(state, claimant) < victimStanding) return undefined;
+  const victimUsage = weightedUsageOf(state, victim);
+  if (weightedUsageAfterSlice(state, claimant) < victimUsage) return undefined;
   if (isOwn) return 'own-work';
-  if (standing <= victimStanding) return 'equal-use';
+  if (weightedUsageOf(state, claimant) <= victimUsage) return 'equal-use';
   return userWeightOfCell(state, claimant) === userWeightOfCell(state, victim)
     ? 'more-use'
     : 'more-of-share';
 }
 
-/** The standing of the waiting cell's user after the cell has had a turn. */
+/** The `weightedUsageOf` the waiting cell's user after the cell has had a turn. */
 export function weightedUsageAfterSlice(state: SchedulerState, claimant: Execution): number {
   const { timeSliceMs, usageMemoryMs } = state.config;
   const turnGpuMillis = (claimant.need.gpuMillis * TURN_SLICES * timeSliceMs) / usageMemoryMs;
-  return claimant.turn!.standing + turnGpuMillis / userWeightOfCell(state, claimant);
+  return weightedUsageOf(state, claimant) + turnGpuMillis / userWeightOfCell(state, claimant);
 }
 
 /**

@@ -64,9 +64,7 @@ export interface FairShareState {
    */
   urgency: number;
   priority: number;
-  /**
-   * the user's recent GPU usage divided by the user's weight; cells with lower values come first
-   */
+  /** see `standingOf`; cells with lower values come first */
   standing: number;
   /** set while the cell has its GPUs */
   slice: TimeSlice | undefined;
@@ -101,12 +99,15 @@ export interface FairShareState {
   prompt?: 'open' | 'answered';
 }
 
+/** The standing of a user who has used no GPU: less than the logarithm of any positive number. */
+const NO_USAGE = -1_000;
+
 export function newFairShareState(isBackground: boolean, isJob = false): FairShareState {
   const turn: FairShareState = {
     isBackground,
     urgency: URGENCY.none,
     priority: 0,
-    standing: 0,
+    standing: NO_USAGE,
     slice: undefined,
     pause: undefined,
     awaitedMb: undefined,
@@ -166,6 +167,18 @@ export function currentUsageAverage(
 ): number {
   const kept = decayFactor(now - at, config.usageMemoryMs);
   return lately * kept + charged * (1 - kept);
+}
+
+/**
+ * A sort key that orders users by their recent usage for each unit of weight. It is the logarithm
+ * of that usage as it would have been at time 0. The usage of all users without a GPU decays at one
+ * rate, so their keys do not change, and keys that were computed at different times are comparable.
+ */
+export function standingOf(state: ShareContext, user: number): number {
+  const stored = state.shares.get(user);
+  if (stored === undefined) return NO_USAGE;
+  const { lately, weight, at } = stored.charged === 0 ? stored : currentUserShare(state, user);
+  return Math.max(NO_USAGE, Math.log(lately / weight) + at / state.config.usageMemoryMs);
 }
 
 /**

@@ -5,6 +5,11 @@ import { URGENCY } from './user-fair-share.ts';
 
 export type ExecutionComparator = (a: Execution, b: Execution) => number;
 
+/** The number of waiting cells that may preempt others. Bounds the work per event. */
+const FRONT_LENGTH = 64;
+/** With more changed executions than this, sorting the queue is faster than moving each. */
+const MAX_MOVES = 16;
+
 /** Waiting executions with identical resource needs, in queue order from index `head`. */
 export interface WaitClass {
   readonly need: Readonly<ResourceVector>;
@@ -48,12 +53,15 @@ export class WaitQueue {
   readonly gangs: Execution[] = [];
   readonly compare: ExecutionComparator;
   private readonly classes = new Map<string, WaitClass>();
+  /** the result of `front`, until the queue changes */
+  private knownFront: readonly Execution[] | undefined;
 
   constructor(compare: ExecutionComparator) {
     this.compare = compare;
   }
 
   add(execution: Execution): void {
+    this.knownFront = undefined;
     const key = classKey(execution);
     let group = this.classes.get(key);
     if (group === undefined) {
@@ -84,6 +92,7 @@ export class WaitQueue {
   }
 
   remove(execution: Execution): void {
+    this.knownFront = undefined;
     const key = classKey(execution);
     const group = this.classes.get(key);
     const at = group === undefined ? -1 : position(group, execution, this.compare) - 1;
@@ -138,13 +147,24 @@ export class WaitQueue {
     return this.classes.size > 1 ? all.sort(this.compare) : all;
   }
 
-  /** The first `max` waiting executions, in queue order. */
-  front(max: number): Execution[] {
+  /** The first `FRONT_LENGTH` waiting executions, in queue order. */
+  front(): readonly Execution[] {
+    if (this.knownFront !== undefined) return this.knownFront;
     let front: Execution[] = [];
     for (const { entries, head } of this.classes.values())
-      if (front.length < max || this.compare(entries[head]!, front.at(-1)!) < 0)
-        front = merged(front, entries, head, max, this.compare);
+      if (front.length < FRONT_LENGTH || this.compare(entries[head]!, front.at(-1)!) < 0)
+        front = merged(front, entries, head, FRONT_LENGTH, this.compare);
+    this.knownFront = front;
     return front;
+  }
+
+  /** The executions behind the last one that fails `test`, in no particular order. */
+  back(test: (execution: Execution) => boolean): Execution[] {
+    const found: Execution[] = [];
+    for (const { entries, head } of this.classes.values())
+      for (let at = entries.length - 1; at >= head && test(entries[at]!); at--)
+        found.push(entries[at]!);
+    return found;
   }
 
   /** Calls `visit` for each waiting execution, in no particular order. */
@@ -162,8 +182,23 @@ export class WaitQueue {
     return found.length < 2 ? found : found.sort((a, b) => a.slot - b.slot);
   }
 
+  /** Restores the order after the comparator's inputs have changed for these executions alone. */
+  move(executions: readonly Execution[]): void {
+    if (executions.length > MAX_MOVES) {
+      this.sortAgain();
+      return;
+    }
+    this.knownFront = undefined;
+    const groups = executions.map((each) => this.classes.get(classKey(each))!);
+    for (const [at, { entries, head }] of groups.entries())
+      entries.splice(entries.indexOf(executions[at]!, head), 1);
+    for (const [at, group] of groups.entries())
+      group.entries.splice(position(group, executions[at]!, this.compare), 0, executions[at]!);
+  }
+
   /** Sorts the queue again. Call this after the comparator's inputs have changed. */
   sortAgain(): void {
+    this.knownFront = undefined;
     for (const group of this.classes.values()) {
       const { entries } = group;
       let sorted = group.head + 1;
