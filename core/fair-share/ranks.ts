@@ -126,21 +126,30 @@ function fillsMemory({ state, turn }: Execution): boolean {
  * The `URGENCY` level of a waiting cell. `hasCredit` says whether its user may still jump the
  * queue; that allowance is per user, so opening more notebooks does not raise it.
  */
-function urgencyOf(
-  { config, now }: SchedulerState,
-  execution: Execution,
-  hasCredit: boolean,
-): number {
-  const { turn, waitingSince, state: at } = execution;
+function urgencyOf(state: SchedulerState, execution: Execution, hasCredit: boolean): number {
+  const { config, now } = state;
+  const { turn, state: at } = execution;
   if (turn!.interrupt === 'waits') return URGENCY.interrupted;
   if (turn!.interrupt === 'waits-again' && hasCredit) return URGENCY.starved;
   if (turn!.isBackground || turn!.prompt === 'open') return URGENCY.background;
   if (!hasCredit) return URGENCY.none;
-  const hasStarved = waitingSince !== -1 && now - waitingSince >= config.starvationMs;
-  if (hasStarved && config.starvationMs > 0) return URGENCY.starved;
+  if (hasStarved(state, execution)) return URGENCY.starved;
   const hadItsTurn =
     turn!.awaitedMb === undefined
       ? at === 'suspended' && turn!.prompt !== 'answered' && !gotGpusMidRun(execution)
       : activeRunMs({ now }, execution) >= config.timeSliceMs;
   return hadItsTurn || config.timeSliceMs === 0 ? URGENCY.none : URGENCY.fresh;
+}
+
+/**
+ * A suspended cell starves only while its user has no GPU at all. A user with a hundred suspended
+ * jobs gains nothing if each of them interrupts somebody for one time slice.
+ */
+function hasStarved(
+  { config: { starvationMs }, now, shares, sessions }: SchedulerState,
+  { state, waitingSince, session }: Execution,
+): boolean {
+  if (starvationMs === 0 || waitingSince === -1 || now - waitingSince < starvationMs) return false;
+  const share = state === 'suspended' ? shares.get(fairShareUserOf(sessions[session]!)) : undefined;
+  return share === undefined || (share.charged === 0 && now - share.at >= starvationMs);
 }

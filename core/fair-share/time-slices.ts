@@ -5,7 +5,7 @@ import type { PreemptionObjection } from '../state/cell-plan-types.ts';
 import { activeRunMs, type Execution } from '../state/execution.ts';
 import { isOnGpu, processInContainer } from '../state/gpu.ts';
 import type { SchedulerState } from '../state/state.ts';
-import { URGENCY } from '../state/user-fair-share.ts';
+import { fairShareUserOf, URGENCY } from '../state/user-fair-share.ts';
 import { haveSameUser, mustJobWaitBehindUser } from './job-order.ts';
 import { userPriorityOfCell, userWeightOfCell, weightedUsageOf } from './ranks.ts';
 
@@ -105,10 +105,19 @@ function objectionByRank(
     : 'more-of-share';
 }
 
-/** The `weightedUsageOf` the waiting cell's user after the cell has had a turn. */
+/**
+ * The `weightedUsageOf` the waiting cell's user after the cell has had a turn. The GPUs that the
+ * user has, or is about to get, count too. Usage follows them slowly, so a user with many waiting
+ * cells would otherwise take every GPU at once, and lose them all again a minute later.
+ */
 export function weightedUsageAfterSlice(state: SchedulerState, claimant: Execution): number {
   const { timeSliceMs, usageMemoryMs } = state.config;
-  const turnGpuMillis = (claimant.need.gpuMillis * TURN_SLICES * timeSliceMs) / usageMemoryMs;
+  const user = fairShareUserOf(state.sessions[claimant.session]!);
+  let gpuMillis = claimant.need.gpuMillis + (state.shares.get(user)?.charged ?? 0);
+  for (const each of state.nominees)
+    if (each !== claimant && each.nomination!.isDue && haveSameUser(state, each, claimant))
+      gpuMillis += each.need.gpuMillis;
+  const turnGpuMillis = (gpuMillis * TURN_SLICES * timeSliceMs) / usageMemoryMs;
   return weightedUsageOf(state, claimant) + turnGpuMillis / userWeightOfCell(state, claimant);
 }
 
