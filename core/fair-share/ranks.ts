@@ -1,5 +1,6 @@
 import { NbosError } from '../errors.ts';
 import type { UserShareChanged } from '../events.ts';
+import type { QueueJumpCredit } from '../state/contending-users.ts';
 import { takeDirtyMarks } from '../state/dirty-marks.ts';
 import { activeRunMs, type Execution, gotGpusMidRun } from '../state/execution.ts';
 import type { SchedulerState } from '../state/state.ts';
@@ -10,6 +11,7 @@ import {
   refreshUserShare,
   standingOf,
   URGENCY,
+  type UserShare,
 } from '../state/user-fair-share.ts';
 import { rankJobsBehindOwnWork } from './job-order.ts';
 
@@ -63,53 +65,78 @@ export function userWeightOfCell(
 
 /**
  * Ranks the cells of the users whose usage or cells have changed, and moves them in the wait queue.
- * The timer adds the cells whose urgency can rise with time. A starving cell keeps its place until
- * an event concerns its user, so the timer's cost does not grow with a queue that is hours long.
+ * The timer adds the users whose rank time alone has changed, without looking at others' cells.
  */
 export function rankCells(state: SchedulerState): void {
-  const { marks, queue, sessions, executions } = state;
+  const { marks, queue, sessions, executions, now } = state;
+  const contenders = state.contenders!;
   const users = new Set(takeDirtyMarks(marks.users));
   if (queue.size + marks.cells.length === 0) return;
-  const include = ({ session }: Execution): void => {
-    if (sessions[session] !== undefined) users.add(fairShareUserOf(sessions[session]));
-  };
-  for (const slot of marks.cells) include(executions.slots[slot]!);
-  if (state.rankingAt === -1)
-    for (const cell of queue.back(({ turn }) => turn!.urgency > URGENCY.starved)) include(cell);
-  const weights = state.contenders!.totalWeight();
+  for (const slot of marks.cells) {
+    const session = sessions[executions.slots[slot]!.session];
+    if (session !== undefined) users.add(fairShareUserOf(session));
+  }
+  const weights = contenders.totalWeight();
   const moved: Execution[] = [];
+  if (state.rankingAt === -1)
+    for (const [user, ranked] of contenders.watched) {
+      if (now >= ranked.until || creditOf(state, user, weights) !== ranked.credit) users.add(user);
+      else if (state.shares.get(user)?.charged && !users.has(user)) setStanding(state, user, moved);
+    }
   for (const user of users) rankUser(state, user, weights, moved);
   if (moved.length > 0) queue.move(moved);
 }
 
-/** Sets the sort keys of the user's cells that do not run. Adds to `moved` the queued ones that change. */
-function rankUser(state: SchedulerState, user: number, weights: number, moved: Execution[]): void {
-  const cells = state.contenders!.cellsOf(user);
-  if (cells.every(isRunning)) return;
-  const { weight, priority, early } = currentUserShare(state, user);
-  const standing = standingOf(state, user);
+/** Which of the user's work may still jump the queue. */
+function creditOf(state: SchedulerState, user: number, weights: number): QueueJumpCredit {
+  const { weight, early } = currentUserShare(state, user);
   const dueGpuMillis = (state.totals.provisionedGpuMillis * weight) / weights;
+  if (early <= JOB_EARLY_SHARE * dueGpuMillis) return 'all';
+  return early <= EARLY_SHARE * dueGpuMillis ? 'cells' : 'none';
+}
+
+/** Sets the sort keys of the user's cells that do not run. Adds the queued ones to `moved`. */
+function rankUser(state: SchedulerState, user: number, weights: number, moved: Execution[]): void {
+  const { now, marks, shares, config } = state;
+  const cells = state.contenders!.cellsOf(user);
+  const share = shares.get(user);
+  const credit = creditOf(state, user, weights);
+  const standing = standingOf(state, user);
   let suspended = 0;
   for (let at = 0; at < cells.length && suspended < MAX_SUSPENDED; at++)
     if (fillsMemory(cells[at]!)) suspended++;
   const pilesUp = suspended === MAX_SUSPENDED;
-  const urgencies = cells.map(({ turn }) => turn!.urgency);
+  let hasJobs = false;
+  let waits = false;
+  // A cell that is about to enter the queue starves no sooner than this.
+  let until = marks.cells.length > 0 ? now + config.starvationMs : Infinity;
   for (const cell of cells) {
     if (isRunning(cell)) continue;
-    const earlyShare = cell.turn!.isJob ? JOB_EARLY_SHARE : EARLY_SHARE;
-    const hasCredit =
-      early <= earlyShare * dueGpuMillis && (cell.state === 'suspended' || !pilesUp);
-    cell.turn!.urgency = urgencyOf(state, cell, hasCredit);
-  }
-  if (cells.some(({ turn }) => turn!.isJob)) rankJobsBehindOwnWork(cells);
-  for (let at = 0; at < cells.length; at++) {
-    const cell = cells[at]!;
     const turn = cell.turn!;
-    const isSame =
-      turn.urgency === urgencies[at] && turn.priority === priority && turn.standing === standing;
-    if (isSame || isRunning(cell)) continue;
-    turn.priority = priority;
+    const hasCredit =
+      (credit === 'all' || (credit === 'cells' && !turn.isJob)) &&
+      (cell.state === 'suspended' || !pilesUp);
+    const at = hasCredit ? starvesAt(state, cell, share) : Infinity;
+    if (at > now) until = Math.min(until, at);
+    turn.urgency = urgencyOf(state, cell, hasCredit, at <= now);
+    turn.priority = share?.priority ?? 0;
     turn.standing = standing;
+    hasJobs ||= turn.isJob === true;
+    waits = true;
+    if (cell.waitingSince !== -1) moved.push(cell);
+  }
+  if (hasJobs) rankJobsBehindOwnWork(cells);
+  const mayChange = waits && (share !== undefined || until !== Infinity);
+  if (mayChange) state.contenders!.watched.set(user, { credit, until });
+  else state.contenders!.watched.delete(user);
+}
+
+/** Updates the one sort key that changes all the time, while the user has a GPU. */
+function setStanding(state: SchedulerState, user: number, moved: Execution[]): void {
+  const standing = standingOf(state, user);
+  for (const cell of state.contenders!.cellsOf(user)) {
+    if (isRunning(cell)) continue;
+    cell.turn!.standing = standing;
     if (cell.waitingSince !== -1) moved.push(cell);
   }
 }
@@ -126,14 +153,18 @@ function fillsMemory({ state, turn }: Execution): boolean {
  * The `URGENCY` level of a waiting cell. `hasCredit` says whether its user may still jump the
  * queue; that allowance is per user, so opening more notebooks does not raise it.
  */
-function urgencyOf(state: SchedulerState, execution: Execution, hasCredit: boolean): number {
-  const { config, now } = state;
+function urgencyOf(
+  { config, now }: SchedulerState,
+  execution: Execution,
+  hasCredit: boolean,
+  hasStarved: boolean,
+): number {
   const { turn, state: at } = execution;
   if (turn!.interrupt === 'waits') return URGENCY.interrupted;
   if (turn!.interrupt === 'waits-again' && hasCredit) return URGENCY.starved;
   if (turn!.isBackground || turn!.prompt === 'open') return URGENCY.background;
   if (!hasCredit) return URGENCY.none;
-  if (hasStarved(state, execution)) return URGENCY.starved;
+  if (hasStarved) return URGENCY.starved;
   const hadItsTurn =
     turn!.awaitedMb === undefined
       ? at === 'suspended' && turn!.prompt !== 'answered' && !gotGpusMidRun(execution)
@@ -142,14 +173,16 @@ function urgencyOf(state: SchedulerState, execution: Execution, hasCredit: boole
 }
 
 /**
- * A suspended cell starves only while its user has no GPU at all. A user with a hundred suspended
- * jobs gains nothing if each of them interrupts somebody for one time slice.
+ * When the cell will have waited too long. A suspended cell starves only while its user has no GPU
+ * at all: a user with a hundred suspended jobs gains nothing if each of them interrupts somebody
+ * for one time slice.
  */
-function hasStarved(
-  { config: { starvationMs }, now, shares, sessions }: SchedulerState,
-  { state, waitingSince, session }: Execution,
-): boolean {
-  if (starvationMs === 0 || waitingSince === -1 || now - waitingSince < starvationMs) return false;
-  const share = state === 'suspended' ? shares.get(fairShareUserOf(sessions[session]!)) : undefined;
-  return share === undefined || (share.charged === 0 && now - share.at >= starvationMs);
+function starvesAt(
+  { config: { starvationMs } }: SchedulerState,
+  { state, waitingSince }: Execution,
+  share: UserShare | undefined,
+): number {
+  if (starvationMs === 0 || waitingSince === -1) return Infinity;
+  if (state !== 'suspended' || share === undefined) return waitingSince + starvationMs;
+  return share.charged > 0 ? Infinity : Math.max(waitingSince, share.at) + starvationMs;
 }

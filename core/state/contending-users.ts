@@ -2,12 +2,25 @@ import type { Execution } from './execution.ts';
 import type { Session } from './session.ts';
 import { fairShareUserOf, type UserShare } from './user-fair-share.ts';
 
+/** Which of a user's work may jump the queue: jobs and notebook cells, only cells, or none. */
+export type QueueJumpCredit = 'all' | 'cells' | 'none';
+
+/** The urgencies of a user's cells hold before the time `until`, while `credit` stays the same. */
+interface RankValidity {
+  readonly credit: QueueJumpCredit;
+  readonly until: number;
+}
+
+const OUTDATED: RankValidity = { credit: 'none', until: -1 };
+
 /**
  * Tracks each user's cells in progress, so that a change in one user's usage ranks only that user's
  * cells again. The data is rebuilt when a snapshot is restored, so no result may depend on the
  * order of insertion.
  */
 export class ContendingUsers {
+  /** the users whose rank may change without an event */
+  readonly watched = new Map<number, RankValidity>();
   private readonly cellsByUser = new Map<number, Execution[]>();
   /**
    * Number of active users with each fair-share weight. A single running sum of fractional weights
@@ -24,6 +37,7 @@ export class ContendingUsers {
   add(session: Session, execution: Execution): void {
     const user = fairShareUserOf(session);
     const cells = this.cellsByUser.get(user);
+    this.watched.set(user, OUTDATED);
     if (cells !== undefined) cells.push(execution);
     else {
       this.cellsByUser.set(user, [execution]);
@@ -35,7 +49,9 @@ export class ContendingUsers {
     const user = fairShareUserOf(session);
     const cells = this.cellsByUser.get(user)!;
     cells.splice(cells.indexOf(execution), 1);
+    this.watched.set(user, OUTDATED);
     if (cells.length > 0) return;
+    this.watched.delete(user);
     this.cellsByUser.delete(user);
     count(this.usersByWeight, this.weightOf(user), -1);
   }

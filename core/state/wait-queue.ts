@@ -158,15 +158,6 @@ export class WaitQueue {
     return front;
   }
 
-  /** The executions behind the last one that fails `test`, in no particular order. */
-  back(test: (execution: Execution) => boolean): Execution[] {
-    const found: Execution[] = [];
-    for (const { entries, head } of this.classes.values())
-      for (let at = entries.length - 1; at >= head && test(entries[at]!); at--)
-        found.push(entries[at]!);
-    return found;
-  }
-
   /** Calls `visit` for each waiting execution, in no particular order. */
   forEach(visit: (execution: Execution) => void): void {
     for (const { entries, head } of this.classes.values())
