@@ -148,7 +148,7 @@ export function scaleCluster(state: SchedulerState): void {
 function wantsRound(state: SchedulerState): boolean {
   const isPredictive = state.config.scaling === 'predictive';
   const hasLimit = state.keepsKernels && !state.reserves;
-  if (state.totals.sessionsOpen > 0 && isPredictive) return true;
+  if (state.totals.sessionsOpen > 0 && isPredictive && !isSizeSettled(state)) return true;
   if (
     state.totals.sessionsOpen > 0 &&
     hasLimit &&
@@ -157,6 +157,11 @@ function wantsRound(state: SchedulerState): boolean {
     return true;
   if (state.now < state.scaling.backOffUntil || active(state) < target(state)) return true;
   return isPredictive && state.up.length > upperLimit(state);
+}
+
+/** Whether the cluster can have only its present size, so that there is nothing to predict. */
+function isSizeSettled({ bounds, up, policy }: SchedulerState): boolean {
+  return bounds.min === bounds.max && up.length === bounds.min && policy.hosts === undefined;
 }
 
 /**
