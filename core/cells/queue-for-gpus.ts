@@ -38,6 +38,7 @@ export function enqueueForGpus(state: SchedulerState, execution: Execution): voi
   execution.waitingSince = state.now;
   state.queue.add(execution);
   const session = state.sessions[execution.session]!;
+  state.contenders?.watch(session);
   const gpuMs = ownGpuWaitMs(state, session, execution);
   recordDelayReason(
     execution,

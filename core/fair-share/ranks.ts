@@ -97,8 +97,13 @@ function creditOf(state: SchedulerState, user: number, weights: number): QueueJu
 
 /** Sets the sort keys of the user's cells that do not run. Adds the queued ones to `moved`. */
 function rankUser(state: SchedulerState, user: number, weights: number, moved: Execution[]): void {
-  const { now, marks, shares, config } = state;
+  const { now, shares } = state;
+  const { watched } = state.contenders!;
   const cells = state.contenders!.cellsOf(user);
+  if (cells.every(isRunning)) {
+    watched.delete(user);
+    return;
+  }
   const share = shares.get(user);
   const credit = creditOf(state, user, weights);
   const standing = standingOf(state, user);
@@ -107,9 +112,8 @@ function rankUser(state: SchedulerState, user: number, weights: number, moved: E
     if (fillsMemory(cells[at]!)) suspended++;
   const pilesUp = suspended === MAX_SUSPENDED;
   let hasJobs = false;
-  let waits = false;
-  // A cell that is about to enter the queue starves no sooner than this.
-  let until = marks.cells.length > 0 ? now + config.starvationMs : Infinity;
+  let until = Infinity;
+  const movedBefore = moved.length;
   for (const cell of cells) {
     if (isRunning(cell)) continue;
     const turn = cell.turn!;
@@ -122,13 +126,12 @@ function rankUser(state: SchedulerState, user: number, weights: number, moved: E
     turn.priority = share?.priority ?? 0;
     turn.standing = standing;
     hasJobs ||= turn.isJob === true;
-    waits = true;
     if (cell.waitingSince !== -1) moved.push(cell);
   }
   if (hasJobs) rankJobsBehindOwnWork(cells);
-  const mayChange = waits && (share !== undefined || until !== Infinity);
-  if (mayChange) state.contenders!.watched.set(user, { credit, until });
-  else state.contenders!.watched.delete(user);
+  const mayChange = moved.length > movedBefore && (share !== undefined || until !== Infinity);
+  if (mayChange) watched.set(user, { credit, until });
+  else watched.delete(user);
 }
 
 /** Updates the one sort key that changes all the time, while the user has a GPU. */

@@ -19,7 +19,7 @@ const OUTDATED: RankValidity = { credit: 'none', until: -1 };
  * order of insertion.
  */
 export class ContendingUsers {
-  /** the users whose rank may change without an event */
+  /** the users with queued cells whose rank may change without an event */
   readonly watched = new Map<number, RankValidity>();
   private readonly cellsByUser = new Map<number, Execution[]>();
   /**
@@ -37,7 +37,6 @@ export class ContendingUsers {
   add(session: Session, execution: Execution): void {
     const user = fairShareUserOf(session);
     const cells = this.cellsByUser.get(user);
-    this.watched.set(user, OUTDATED);
     if (cells !== undefined) cells.push(execution);
     else {
       this.cellsByUser.set(user, [execution]);
@@ -49,11 +48,16 @@ export class ContendingUsers {
     const user = fairShareUserOf(session);
     const cells = this.cellsByUser.get(user)!;
     cells.splice(cells.indexOf(execution), 1);
-    this.watched.set(user, OUTDATED);
+    if (this.watched.has(user)) this.watch(session);
     if (cells.length > 0) return;
     this.watched.delete(user);
     this.cellsByUser.delete(user);
     count(this.usersByWeight, this.weightOf(user), -1);
+  }
+
+  /** Makes the next timer rank the cells of the session's user. */
+  watch(session: Session): void {
+    this.watched.set(fairShareUserOf(session), OUTDATED);
   }
 
   /**

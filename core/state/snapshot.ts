@@ -146,9 +146,12 @@ export function restoreState(state: SchedulerState, source: SchedulerSnapshot): 
     if (host.state === 'up') state.index.add(host);
   }
   for (const execution of state.executions.slots) {
-    if (execution.waitingSince !== -1) state.queue.add(execution);
-    if (hasRunInProgress(execution)) state.runs?.add(execution);
     const session = state.sessions[execution.session];
+    if (execution.waitingSince !== -1) {
+      state.queue.add(execution);
+      state.contenders?.watch(session!);
+    }
+    if (hasRunInProgress(execution)) state.runs?.add(execution);
     if (session?.active === execution.slot) state.contenders?.add(session, execution);
     if (execution.reserved.length > 0) state.reservers.add(execution);
     if (execution.nomination !== undefined) state.nominees.push(execution);

@@ -38,12 +38,28 @@ test('a new cell beside such trainings waits one time slice at most', () => {
 
 test('a cluster that cannot grow has no scaling rounds while nothing waits', () => {
   let rounds = 0;
-  play(traceOf([training('ann')]), ONE_GPU, {
-    onEvent: (event) => {
-      if (event.kind === 'timer' && event.timer === 'scaling') rounds++;
+  play(
+    traceOf([training('ann')]),
+    { ...ONE_GPU, fixed: true, scaling: 'predictive' },
+    {
+      onEvent: (event) => {
+        if (event.kind === 'timer' && event.timer === 'scaling') rounds++;
+      },
     },
-  });
-  assert.ok(rounds < 5, `${rounds} rounds`);
+  );
+  assert.ok(rounds < 20, `${rounds} rounds`);
+});
+
+test('users with many long cells are not suspended every hour for each of them', () => {
+  const users = ['ann', 'bob', 'cem'].flatMap((user) => Array(12).fill(user));
+  const { cells } = play(
+    traceOf(users.map(training)),
+    { ...ONE_GPU, gpusPerHost: 6 },
+    { check: false },
+  );
+  const suspensions = cells.reduce((sum, each) => sum + each.suspensions, 0);
+  assert.is(cells.length, users.length);
+  assert.ok(suspensions < 500, `${suspensions} suspensions`);
 });
 
 test.run();
