@@ -22,7 +22,8 @@ interface Suspension {
   /** The size of each process on the host, as the scheduler knew it then. */
   readonly sizesMb: ReadonlyMap<number, number>;
   readonly parked: Set<number>;
-  readonly refused: Set<number>;
+  /** The host's reason, by the victim's ticket. */
+  readonly refused: Map<number, string>;
   /** The cells that already had their GPUs on the host then, and only waited for a container. */
   readonly allocated: ReadonlySet<number>;
 }
@@ -44,6 +45,8 @@ const EXCUSES = {
       nomination.plan.replica >= session.replicas.length
     );
   },
+  "a victim's code had not begun, and its host is asked again": (_state, { refused }) =>
+    refused.size > 0 && refused.values().every((why) => why === 'busy'),
   'its host has refused to suspend a victim': (_state, { refused }) => refused.size > 0,
   'a victim has ended before it was parked': (_state, { nomination, parked }) =>
     parked.size < nomination.victims.length,
@@ -68,6 +71,7 @@ const EXCUSES = {
 const excuses = new Excuses<keyof typeof EXCUSES>({
   'its host or GPU has failed, or is drained': 2,
   'its kernel or quota no longer lets it run there': 10,
+  "a victim's code had not begun, and its host is asked again": 40,
   'its host has refused to suspend a victim': 45,
   'a victim has ended before it was parked': 1,
   'a long cell without GPUs keeps its process there': 0.5,
@@ -91,9 +95,11 @@ export class SuspensionsServe {
   /** Call after each step of the scheduler. Throws if the property is violated. */
   after(state: SchedulerState, event: SchedulerEvent, effects: readonly SchedulerEffect[]): void {
     if (event.kind === 'execution-parked' || event.kind === 'suspension-refused')
-      for (const { nomination, parked, refused } of this.#open)
-        if (nomination.victims.includes(event.ticket))
-          (event.kind === 'execution-parked' ? parked : refused).add(event.ticket);
+      for (const { nomination, parked, refused } of this.#open) {
+        if (!nomination.victims.includes(event.ticket)) continue;
+        if (event.kind === 'execution-parked') parked.add(event.ticket);
+        else refused.set(event.ticket, event.why);
+      }
     if (state.inBatch) return;
     for (const { id, since, refused } of this.#open)
       if (refused.size > 0) this.#refusedWaits.add(`${id} ${since}`);
@@ -121,7 +127,7 @@ export class SuspensionsServe {
         isRetry,
         sizesMb,
         parked: new Set(),
-        refused: new Set(),
+        refused: new Map(),
         allocated: new Set(allocated.map((each) => each.id)),
       });
     }
