@@ -39,6 +39,7 @@ export const HOST_REFUSALS = {
   draining: 'the host is draining',
   'replica-present': 'it holds another replica of this kernel',
   'gpu-type': 'its GPUs are of another type',
+  partition: "it is not in the job's partition",
   'idle-gpus': 'too few GPUs are free',
   'idle-devices': 'parts of GPUs are free, but too few whole ones',
   'idle-cpu': 'too little CPU is free',

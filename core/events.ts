@@ -193,6 +193,8 @@ export interface SessionOpened {
   need: Readonly<ResourceVector>;
   /** required GPU model; '' for any */
   gpuType: string;
+  /** the partition whose hosts run the session's cells; default: any host */
+  partition?: string | undefined;
   /**
    * number of replicas of the kernel: 1 if its state cannot be replicated; default: the option
    * `replicas`
@@ -249,6 +251,8 @@ export interface CellSubmitted {
   job?: JobMetadata | undefined;
   /** the GPUs that suit this cell (see `state/gpu-type-matching.ts`); default: those of its session */
   gpuType?: string;
+  /** the number of hosts over which a simulated job's GPUs are divided, if its log has several */
+  hostCount?: number | undefined;
   /** the cell must not share a GPU */
   wholeGpus?: boolean | undefined;
   /** set if the same code has failed on a shared GPU before */

@@ -94,6 +94,7 @@ import type { WaitReport } from './state/cell-plan-types.ts';
 import { advanceTotals } from './state/cluster-totals.ts';
 import { markHostDirty } from './state/dirty-marks.ts';
 import type { Execution } from './state/execution.ts';
+import { ANY_HOST } from './state/partitions.ts';
 import { mustStayOnReplica } from './state/replica-pinning.ts';
 import { ZERO_RESOURCES } from './state/resources.ts';
 import { gpuUseOf, newSession, type Session } from './state/session.ts';
@@ -125,7 +126,7 @@ const HANDLERS: Handlers = {
   'host-apart': (state, { host, on }) => setHostPartitioned(state, host, on),
   'host-offered': (state, { isRunning }) => {
     if (isRunning) addUnrequestedHost(state);
-    else provision(state, ZERO_RESOURCES, '');
+    else provision(state, ZERO_RESOURCES, ANY_HOST);
   },
   'drain-requested': (state, event) => requestDrain(state, event),
   'device-excluded': (state, event) => handleDeviceExcluded(state, event),
@@ -233,12 +234,13 @@ function openSession(state: SchedulerState, event: SessionOpened): void {
   }
   const session = newSession(id, need, gpuType, at, replicas ?? state.config.replicas);
   session.user = event.user ?? -1;
+  session.partition = event.partition;
   if (event.onlyHost !== undefined) session.onlyHost = event.onlyHost;
   if (event.outlastsDrain) session.outlastsDrain = true;
   const neededMb = state.sessions[event.forkOf ?? -1]?.gpuUse?.neededMb;
   if (neededMb) gpuUseOf(session).neededMb = neededMb;
   addSession(state, session);
-  if (isStored || !state.keepsKernels || !couldEverFit(state, need, gpuType)) return;
+  if (isStored || !state.keepsKernels || !couldEverFit(state, need, session)) return;
   requestKernelReplicas(state, session);
   armIdleTimeout(state, session);
 }

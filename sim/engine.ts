@@ -10,7 +10,7 @@ import type { JobMetadata } from '../core/job-metadata.ts';
 import type { Policy } from '../core/policies/policy.ts';
 import { SchedulerCore } from '../core/scheduler.ts';
 import { type SchedulerOptions, schedulingDependsOnUsers } from '../core/state/state.ts';
-import { type Trace, UNKNOWN_MB } from '../traces/native/trace.ts';
+import { partitionOf, type Trace, UNKNOWN_MB } from '../traces/native/trace.ts';
 import { DEVICE_EXCLUDED_MS, FaultPlan } from './chance/faults.ts';
 import { hasUnmeasuredBatchJobs } from './chance/gpu-usage-model.ts';
 import { LatencyModel } from './chance/latency.ts';
@@ -271,6 +271,7 @@ export class SimulationEngine {
       for (const id of this.hibernated.get(session) ?? []) this.cluster.wake(session, id, at);
       this.hibernated.delete(session);
     }
+    const estimateMs = cells.estimateMs?.[index] ?? -1;
     const event: CellSubmitted = {
       kind: 'cell-submitted',
       at,
@@ -278,7 +279,8 @@ export class SimulationEngine {
       cell,
       submittedAt: this.workload.submittedAt[session]!,
       need: shapes[cells.shape[index]!]!,
-      expectedMs: cells.durationMs[index]!,
+      expectedMs: estimateMs === -1 ? cells.durationMs[index]! : estimateMs,
+      hostCount: cells.hostCount?.[index],
       job: this.readsJobs ? this.jobFacts(session, index) : undefined,
       wholeGpus: this.wholeGpus,
     };
@@ -365,9 +367,13 @@ export class SimulationEngine {
     if (job) {
       this.jobs!.add(session, job);
       this.workload.openNext();
-    } else {
+    } else if (this.core.state.keepsKernels) {
       this.openSession(session, at);
       this.workload.sessionOpened(session);
+    } else {
+      // The job is scheduled first, so that it competes for GPUs that are freed at this moment.
+      this.workload.sessionOpened(session);
+      this.openSession(session, at);
     }
     if (this.randomFaults) this.armCrash(session, 0, at);
   }
@@ -384,6 +390,7 @@ export class SimulationEngine {
       session,
       need: shapes[sessions.shape[session]!]!,
       gpuType: this.gpuTypes[sessions.gpuType[session]!]!,
+      partition: partitionOf(this.trace, session),
       // In a trace, user 0 means unknown. Subtract 1, because the scheduler uses -1 for that.
       user: this.readsJobs ? sessions.user[session]! - 1 : undefined,
       ...asJob,

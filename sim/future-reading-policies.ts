@@ -1,5 +1,6 @@
 import type { Config } from '../core/config/options.ts';
 import type { Policy } from '../core/policies/policy.ts';
+import type { Trace } from '../traces/native/trace.ts';
 
 /**
  * Detects policies that read `expectedMs` or `expectedPeakMb`. Only the simulator knows those in
@@ -31,7 +32,10 @@ export function markAsReadingFuture(policy: Policy): Policy {
 }
 
 /** Whether scheduling uses cells' run times or peaks in advance, which only a simulation can know. */
-export function knowsFuture(policy: Policy, { queueOrder }: Config): boolean {
+export function knowsFuture(policy: Policy, { queueOrder }: Config, trace?: Trace): boolean {
+  // Time limits are known in advance on a real cluster too.
+  const isEstimated = trace?.cells.estimateMs?.includes(-1) === false;
+  if (isEstimated) return trace.sessions.gpuMemoryMb !== undefined && reads(policy);
   return queueOrder === 'sjf' || policy.backfills === true || reads(policy);
 }
 

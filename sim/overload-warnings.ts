@@ -4,6 +4,7 @@ import type { Policy } from '../core/policies/policy.ts';
 import type { SchedulerState } from '../core/state/state.ts';
 import type { ImportNote, Trace } from '../traces/native/trace.ts';
 import { peakReservedGpus } from '../traces/native/trace-transforms.ts';
+import { listedHostCount } from './partition-sizes.ts';
 
 /** Most GPUs that the configuration allows at once. */
 function gpuCapacity(config: Config, hostTypes: readonly HostType[]): number {
@@ -43,6 +44,11 @@ export function overloadWarnings(
         'they will be rejected',
     );
   }
+  const listed = listedHostCount(config.hostTypes);
+  if (trace.sessions.partition !== undefined && listed !== undefined && config.hosts < listed)
+    warnings.push(
+      `hostTypes list ${listed} hosts, but hosts is ${config.hosts}, so some partitions are smaller than listed`,
+    );
   const offered = trace.endMs === 0 ? 0 : busyGpuMs / (gpus * trace.endMs);
   if (offered > 1) {
     warnings.push(

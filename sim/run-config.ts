@@ -10,17 +10,19 @@ import { NbosError } from '../core/errors.ts';
 import { PLACEMENTS } from '../core/placements/index.ts';
 import type { Policy } from '../core/policies/policy.ts';
 import { didYouMeanHint } from '../util/text/suggest.ts';
+import { partitionSizesOf } from './partition-sizes.ts';
 import { preferGivenModelSizes } from './scenarios.ts';
 
 /**
  * Builds and validates a run's configuration. The policy's defaults override the global defaults,
- * and the `given` layers override both. On fewer hosts than the policy's replicas, the default is
- * one replica, as in a live system.
+ * and the `given` layers override both. If the cluster or a partition has fewer hosts than the
+ * policy's replicas, the default is one replica, as in a live system.
  */
 export function buildRunConfig(policy: Policy, ...given: readonly PartialConfig[]): Config {
   const layers = given.map(preferGivenModelSizes);
   const usual = resolveConfig(policy.defaults, ...layers);
-  const isCramped = policy.container === 'session' && usual.replicas > usual.hosts;
+  const fewest = Math.min(usual.hosts, ...partitionSizesOf(usual).values());
+  const isCramped = policy.container === 'session' && usual.replicas > fewest;
   const config = isCramped ? resolveConfig(policy.defaults, { replicas: 1 }, ...layers) : usual;
   checkConfig(config);
   if (!Object.hasOwn(PLACEMENTS, config.placement))

@@ -14,6 +14,7 @@ import type { RunReproductionInfo } from '../../experiments/run/perform-run.ts';
 import { SimulationEngine } from '../../sim/engine.ts';
 import { fitToCluster } from '../../sim/fit-to-cluster.ts';
 import { buildRunConfig, resolvePolicy } from '../../sim/policy-file.ts';
+import { traceHash } from '../../traces/native/columns-file-format.ts';
 import { ImportNoteList } from '../../traces/native/import-notes.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { type RunMetadata, readRun } from '../../traces/runs/run-folder.ts';
@@ -69,8 +70,14 @@ export async function loadRunTrace(
   const spec = moved === undefined ? source.trace : { ...source.trace, path: moved };
   try {
     const { trace: whole } = await loadTraceFromSpec(given, spec, source);
-    const traceHash = (record['trace'] as { hash?: string } | undefined)?.hash;
-    if (whole.hash === traceHash) return whole;
+    const recordedHash = (record['trace'] as { hash?: string } | undefined)?.hash;
+    if (whole.hash === recordedHash) return whole;
+    // Up to 0.9.0, a log was read without its node counts and waits.
+    const earlier = {
+      ...whole,
+      cells: { ...whole.cells, hostCount: undefined, recordedWaitMs: undefined },
+    };
+    if (traceHash(earlier) === recordedHash) return { ...earlier, hash: recordedHash };
     return `${'path' in spec ? spec.path : 'the synthetic trace'} is not the trace of the run`;
   } catch (error) {
     if (!(error instanceof NbosError) || error.code === 'interrupted') throw error;

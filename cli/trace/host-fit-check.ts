@@ -2,7 +2,9 @@ import type { HostType, PartialConfig } from '../../core/config/options.ts';
 import { batchFcfsPolicy } from '../../core/policies/batch-fcfs.ts';
 import { withAmpleHosts } from '../../sim/ample-cores-and-ram.ts';
 import { fitToCluster } from '../../sim/fit-to-cluster.ts';
+import { withListedHosts } from '../../sim/partition-sizes.ts';
 import { buildRunConfig, resolvePolicy } from '../../sim/policy-file.ts';
+import { mergeOptions } from '../../sim/run-config.ts';
 import type { ClusterToCheckAgainst } from '../../traces/inspect/check.ts';
 import { getString, type ParsedArguments } from '../arguments.ts';
 import { configLayersFromFlags } from '../simulation-flags.ts';
@@ -28,7 +30,8 @@ export async function createHostFitCheck(
   const policy = name === undefined ? batchFcfsPolicy : (await resolvePolicy(name)).policy;
   const layers = await configLayersFromFlags(given);
   return ({ trace, hostTypes }, notes) => {
-    const config = buildRunConfig(policy, recordedClusterOptions(hostTypes), ...layers);
+    const chosen = mergeOptions(recordedClusterOptions(hostTypes), ...layers);
+    const config = buildRunConfig(policy, withListedHosts(chosen, trace));
     return fitToCluster(trace, policy, withAmpleHosts(config, trace), notes);
   };
 }

@@ -3,6 +3,7 @@ import type { PartialConfig } from '../../core/config/options.ts';
 import { pluralize } from '../../core/number-text.ts';
 import { serverOptions } from '../../experiments/capacity/site-plan.ts';
 import { ampleHostTypes } from '../../sim/ample-cores-and-ram.ts';
+import { withListedHosts } from '../../sim/partition-sizes.ts';
 import { mergeOptions } from '../../sim/run-config.ts';
 import type { RecordedSite } from '../../traces/formats/dcgm-hardware.ts';
 import type { Trace } from '../../traces/native/trace.ts';
@@ -19,7 +20,7 @@ export function clusterOptionsForTrace(
 ): PartialConfig {
   const chosen = mergeOptions(recordedOn, ...layers);
   const options = siteConfig(site, chosen);
-  if (chosen.hostTypes !== undefined) return options;
+  if (chosen.hostTypes !== undefined) return withListedHosts(options, trace);
   return { ...options, ...ampleHosts(options, trace) };
 }
 

@@ -28,17 +28,19 @@ export function askForGangHosts(state: SchedulerState): void {
   if (gangs.length === 0 || state.config.scaling === 'none') return;
   /** Ids of the hosts that this loop has already assigned to earlier gangs. */
   const claimed = new Set<number>();
+  /** The multi-host jobs for which the cluster cannot grow enough. */
+  const stalled: Execution[] = [];
   // In strict order only the head of the queue can start, so hosts for an older job would idle.
   for (const gang of state.config.strictOrder ? gangs.toSorted(state.queue.compare) : gangs) {
+    // A later job must not take the hosts that may still be added for an earlier one.
+    if (stalled.some(({ partition }) => state.queue.overlaps(partition, gang.partition))) continue;
     const taken = roomWithNewHosts(state, gang, claimed);
     for (const { host } of taken ?? []) claimed.add(host.id);
     const isComing = taken?.some(({ host }) => host.state === 'pending') ?? false;
     if (isComing) recordDelayReason(gang, 'scaled-out');
     const step = isComing ? CELL_STEP_INDEX.provisioning : CELL_STEP_INDEX.queue;
     if (gang.step !== step && !gang.started) enterStep(gang, step, state.now);
-    // The cluster cannot grow enough for this multi-host job. Stop, so that later jobs do not take
-    // the hosts that may still be added.
-    if (taken === undefined) return;
+    if (taken === undefined) stalled.push(gang);
   }
 }
 
@@ -71,7 +73,9 @@ function roomWithNewHosts(
 export function cancelRivalHostReservations(state: SchedulerState, oldest: Execution): void {
   if (state.reservations === oldest.reserved.length) return;
   const rivals = oldest.parts === undefined ? state.queue.gangs : executionsWithReservations(state);
-  for (const rival of rivals) if (rival !== oldest) endExecutionReservations(state, rival);
+  for (const rival of rivals)
+    if (rival !== oldest && state.queue.overlaps(rival.partition, oldest.partition))
+      endExecutionReservations(state, rival);
 }
 
 /**
@@ -83,7 +87,7 @@ export function reserveHostsForGang(state: SchedulerState, gang: Execution): voi
   const max = maxReservedHosts(state, gang);
   if (max === 0) return;
   const candidates = state.up
-    .map((id) => fullHostGpuOffer(gang, state.hosts[id]!))
+    .map((id) => fullHostGpuOffer(state, gang, state.hosts[id]!))
     .filter(({ gpus }) => gpus > 0);
   if (packGangOntoHosts(state, gang, candidates) === undefined) {
     endExecutionReservations(state, gang);

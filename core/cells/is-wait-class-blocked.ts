@@ -1,4 +1,4 @@
-import { isOfGpuType } from '../state/gpu-type-matching.ts';
+import { meetsConstraints } from '../state/gpu-type-matching.ts';
 import type { Host } from '../state/host.ts';
 import { canAllocate } from '../state/resource-ledger.ts';
 import { fitsIn } from '../state/resources.ts';
@@ -23,7 +23,7 @@ export function isWaitClassBlocked(
     }
   const accept = (host: Host): boolean => canAllocate(state, host, need, undefined);
   if (!state.keepsKernels && only !== null)
-    return !(accept(only) && isOfGpuType(state, only, group));
+    return !(accept(only) && meetsConstraints(state, only, group));
   // These cells need no idle GPU on a host that is up: they share a GPU, run on a draining host,
   // or first move their live kernel to a host of another type.
   if (group.mayShare) return false;

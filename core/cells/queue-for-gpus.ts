@@ -1,3 +1,4 @@
+import { servesPartition } from '../config/config.ts';
 import { awaitsOwnGpu, ownGpuWaitMs } from '../gpus/gpu-affinity.ts';
 import { sharesGpu } from '../gpus/gpu-choice.ts';
 import { countOthersStuckGpus, countOwnStuckGpus } from '../gpus/stuck-gpus.ts';
@@ -14,7 +15,7 @@ import {
 import { couldHoldReplica, holdsReplica } from '../hosts/replica-admission.ts';
 import { markFleetDirty } from '../state/dirty-marks.ts';
 import { CELL_STEP_INDEX, type Execution, enterStep } from '../state/execution.ts';
-import { isOfGpuType } from '../state/gpu-type-matching.ts';
+import { meetsConstraints } from '../state/gpu-type-matching.ts';
 import type { Host } from '../state/host.ts';
 import { setNomination } from '../state/preemption-nominations.ts';
 import { reservingExecution } from '../state/resource-ledger.ts';
@@ -118,17 +119,26 @@ export function removeFromGpuQueue(state: SchedulerState, execution: Execution):
  */
 export function isBehindQueueHead(state: SchedulerState, execution: Execution): boolean {
   if (!state.config.strictOrder) return false;
-  const head = state.queue.first();
+  const head = state.queue.first(execution.partition);
   if (head === undefined || state.queue.compare(head, execution) >= 0) return false;
   const held = countOwnStuckGpus(state, state.sessions[execution.session]!);
   return held === 0 || 1000 * held < execution.need.gpuMillis;
 }
 
-/** Prevents starvation: after a long wait, reserves suitable hosts for the oldest execution. */
+/** Prevents starvation: after a long wait, reserves hosts for each partition's oldest execution. */
 export function reserveHostsForOldestCell(state: SchedulerState, hosts: readonly number[]): void {
-  const oldest = state.config.starvationMs === 0 ? undefined : state.queue.oldest();
+  if (state.config.starvationMs === 0) return;
+  for (const oldest of state.queue.oldestOfPartitions()) {
+    const { partition } = oldest;
+    const isOwn = (id: number) =>
+      servesPartition(state.hostTypes[state.hosts[id]!.type]!, partition);
+    if (partition === undefined || hosts.some(isOwn)) reserveHostsFor(state, oldest, hosts);
+  }
+}
+
+function reserveHostsFor(state: SchedulerState, oldest: Execution, hosts: readonly number[]): void {
   // Holding back other cells would not free the memory that a shared cell waits for.
-  if (oldest === undefined || sharesGpu(state, oldest)) return;
+  if (sharesGpu(state, oldest)) return;
   if (state.queue.gangs.length > 0) cancelRivalHostReservations(state, oldest);
   if (oldest.parts !== undefined) {
     reserveHostsForGang(state, oldest);
@@ -157,7 +167,7 @@ export function dropUselessReservation(state: SchedulerState, host: Host): void 
 /** Whether the host could serve the execution once enough of it is idle. */
 function couldSuit(state: SchedulerState, host: Host, execution: Execution): boolean {
   if (!fitsIn(execution.need, host.spec)) return false;
-  if (!isOfGpuType(state, host, execution)) return false;
+  if (!meetsConstraints(state, host, execution)) return false;
   if (!state.keepsKernels) return true;
   const session = state.sessions[execution.session]!;
   const stuck = countOthersStuckGpus(host, session.id);

@@ -2,7 +2,7 @@ import type { DelayReason } from '../delay-reasons.ts';
 import { sharesGpu } from '../gpus/gpu-choice.ts';
 import { idleGpuOffer } from '../hosts/gang-packing.ts';
 import type { Execution } from '../state/execution.ts';
-import { isOfGpuType } from '../state/gpu-type-matching.ts';
+import { meetsConstraints } from '../state/gpu-type-matching.ts';
 import type { Host } from '../state/host.ts';
 import { resourceVector } from '../state/resources.ts';
 import type { SchedulerState } from '../state/state.ts';
@@ -30,7 +30,7 @@ function hasIdle(state: SchedulerState, cell: Execution, need: Execution['need']
     );
     return 1000 * gpus >= need.gpuMillis;
   }
-  const accept = (host: Host): boolean => isOfGpuType(state, host, cell);
+  const accept = (host: Host): boolean => meetsConstraints(state, host, cell);
   const query = { need, accept, claim: 0, maxClaimed: Number.POSITIVE_INFINITY };
   return state.index.bestFit(query, false) !== undefined;
 }

@@ -178,8 +178,8 @@ function refuseAll(state: SchedulerState, session: Session): void {
 /** Whether the kernel can run cells now. If not, opens or repairs it and makes the cell wait. */
 function kernelServes(state: SchedulerState, session: Session, execution: Execution): boolean {
   if (execution.state === 'new') {
-    const { need, gpuType } = execution;
-    if (!couldEverFit(state, session.need, gpuType) || !couldEverFit(state, need, gpuType)) {
+    const { need } = execution;
+    if (!couldEverFit(state, session.need, execution) || !couldEverFit(state, need, execution)) {
       rejectExecution(state, execution, 'rejected-too-large');
       return false;
     }
@@ -206,7 +206,8 @@ function kernelServes(state: SchedulerState, session: Session, execution: Execut
 
 function startOrWait(state: SchedulerState, execution: Execution): void {
   const waits = execution.state === 'gpu-wait';
-  if (!state.keepsKernels && !couldEverFit(state, execution.need, execution.gpuType)) {
+  const { need, hostCount } = execution;
+  if (!state.keepsKernels && (hostCount !== undefined || !couldEverFit(state, need, execution))) {
     if (!state.spreads || minimalHostTypesForExecution(state, execution) === undefined) {
       rejectExecution(state, execution, 'rejected-too-large');
       return;

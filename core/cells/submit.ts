@@ -1,6 +1,7 @@
 import { NbosError } from '../errors.ts';
 import type { CellSubmitted } from '../events.ts';
 import { stopContainer, stopOtherGangContainers } from '../hosts/containers.ts';
+import { keptHostCount } from '../hosts/gang-packing.ts';
 import { recordCellArrival } from '../hosts/prewarm-pool.ts';
 import { markCellDirty, markPlacementQueueDirty } from '../state/dirty-marks.ts';
 import {
@@ -28,6 +29,9 @@ export function submitCell(state: SchedulerState, event: CellSubmitted): void {
   execution.cell = event.cell;
   execution.need = state.policy.dynamicRequests ? event.need : session.need;
   execution.gpuType = event.gpuType ?? session.gpuType;
+  execution.partition = session.partition;
+  const hostCount = state.keepsKernels ? undefined : event.hostCount;
+  execution.hostCount = keptHostCount(state.hostTypes, execution, hostCount);
   execution.submittedAt = event.submittedAt;
   execution.expectedMs = event.expectedMs;
   execution.moves = event.moves === true;

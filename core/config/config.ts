@@ -60,6 +60,14 @@ export function hostTypesOf(config: Config): readonly HostType[] {
   ];
 }
 
+/** Whether work of this partition may run on hosts of this type. */
+export function servesPartition(
+  type: Pick<HostType, 'partitions'>,
+  partition: string | undefined,
+): boolean {
+  return partition === undefined || type.partitions?.includes(partition) === true;
+}
+
 export interface HostCountBounds {
   readonly min: number;
   readonly initial: number;

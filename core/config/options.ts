@@ -22,6 +22,8 @@ export interface HostType {
   readonly gpuLabel?: string | undefined;
   /** GPU model that sessions can ask for; '' matches only sessions that ask for none */
   readonly gpuType: string;
+  /** the partitions of a simulated log whose jobs may run on these hosts */
+  readonly partitions?: readonly string[] | undefined;
   /**
    * speed relative to the machine on which the trace was recorded; at 2, cells take half as long
    */

@@ -1,5 +1,5 @@
 import { type Execution, type HostAllocation, hostAllocationsOf } from '../state/execution.ts';
-import { isOfGpuType } from '../state/gpu-type-matching.ts';
+import { meetsConstraints } from '../state/gpu-type-matching.ts';
 import { devicesCanHold, type Host, releaseOn } from '../state/host.ts';
 import { copyVector, fitsIn, subtractFrom } from '../state/resources.ts';
 import type { SchedulerState } from '../state/state.ts';
@@ -8,7 +8,8 @@ import { idleGpuOffer, packGangOntoHosts } from './gang-packing.ts';
 /**
  * EASY backfilling. The first waiting job is promised the earliest start that the expected ends of
  * the running jobs allow. A later job may start before it, if it ends by then, or if it leaves the
- * first job enough room at that time. Nothing here changes the state.
+ * first job enough room at that time. With partitions, the first job is the first one that competes
+ * for the same hosts. Nothing here changes the state.
  */
 
 /** When the first waiting job is expected to start, and what the cluster has free by then. */
@@ -39,7 +40,7 @@ export function backfillProtectedStart(
   // In another order than by submission, a starving job may have reserved the first job's hosts.
   // Each would then wait for the other.
   if (job.reserved.length > 0) return undefined;
-  const first = state.queue.first();
+  const first = state.queue.first(job.partition);
   if (first === undefined || state.queue.compare(first, job) >= 0) return undefined;
   const hosts = new Map(state.up.map((id) => [id, copyOf(state.hosts[id]!)]));
   let at = state.now;
@@ -112,7 +113,7 @@ function fitsOn(state: SchedulerState, job: Execution, hosts: readonly Host[]): 
       (host) =>
         fitsIn(need, host.idle) &&
         !host.isSuspect &&
-        isOfGpuType(state, host, job) &&
+        meetsConstraints(state, host, job) &&
         (!state.config.deviceIds || devicesCanHold(host, need.gpuMillis)),
     );
   if (hosts.reduce((sum, { idle }) => sum + idle.gpuMillis, 0) < need.gpuMillis) return false;

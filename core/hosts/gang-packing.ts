@@ -1,7 +1,8 @@
-import { hostTypesOf } from '../config/config.ts';
-import type { Config } from '../config/options.ts';
+import { hostTypesOf, servesPartition } from '../config/config.ts';
+import type { Config, HostType } from '../config/options.ts';
 import type { Execution } from '../state/execution.ts';
 import { countWholeIdleGpus, excludedGpuMillis, type Host } from '../state/host.ts';
+import type { HostConstraints } from '../state/partitions.ts';
 import {
   copyVector,
   type ResourceVector,
@@ -9,14 +10,21 @@ import {
   subtractFrom,
 } from '../state/resources.ts';
 import type { SchedulerState } from '../state/state.ts';
-import { isHostInStartBackoff } from './replica-admission.ts';
+import { hostTypeFits, isHostInStartBackoff } from './replica-admission.ts';
 
 /**
- * Where the GPUs of a gang go. A gang is a job with more GPUs than any host has. Each of its parts
- * takes whole GPUs of one host, and the same share of the job's cores and memory.
+ * Where the GPUs of a gang go. A gang is a job with more GPUs than any host has, or one that ran on
+ * several hosts in its log. Each of its parts takes whole GPUs of one host, and the same share of
+ * the job's cores and memory.
  */
 
 type Need = Readonly<ResourceVector>;
+
+/** What a job asks of the hosts. `hostCount` is a result of `keptHostCount`. */
+export interface GangRequest extends HostConstraints {
+  readonly need: Need;
+  readonly hostCount?: number | undefined;
+}
 
 /** The number of GPUs that one host can contribute to a multi-host job. */
 export interface HostGpuOffer {
@@ -44,20 +52,40 @@ function gpusIn(free: Need, need: Need): number {
   );
 }
 
-function isOfType(gpuType: string, wanted: string): boolean {
-  return wanted === '' || wanted === gpuType;
+function suits(type: HostType, { gpuType, partition }: HostConstraints): boolean {
+  return (gpuType === '' || gpuType === type.gpuType) && servesPartition(type, partition);
+}
+
+/** The GPUs of each part of a job on `hostCount` hosts: as equal as possible, the largest first. */
+function evenShares({ gpuMillis }: Need, hostCount: number): number[] {
+  return Array.from({ length: hostCount }, (_, at) =>
+    Math.ceil((gpuMillis / 1000 - at) / hostCount),
+  );
+}
+
+/**
+ * The number of hosts for a job that ran on `recorded` hosts. Undefined if its GPUs cannot be
+ * divided among that many, or if its parts are too large for the hosts of these types.
+ */
+export function keptHostCount(
+  types: readonly HostType[],
+  job: GangRequest,
+  recorded: number | undefined,
+): number | undefined {
+  if (recorded === undefined || recorded < 2 || job.need.gpuMillis < 1000 * recorded)
+    return undefined;
+  const largest = gangResourceShare(job.need, evenShares(job.need, recorded)[0]!);
+  return types.some((type) => hostTypeFits(type, largest, job)) ? recorded : undefined;
 }
 
 /**
  * The fewest hosts that could hold a multi-host job in an empty cluster, as host type indexes,
- * roomiest first. Undefined if one host has enough GPUs for the job, or the cluster cannot hold the
- * job.
+ * roomiest first. Undefined if the cluster cannot hold the job, or if the job has no `hostCount`
+ * and one host has enough GPUs for it.
  */
-export function minimalGangHostTypes(
-  config: Config,
-  need: Need,
-  gpuType: string,
-): number[] | undefined {
+export function minimalGangHostTypes(config: Config, job: GangRequest): number[] | undefined {
+  const { need, hostCount } = job;
+  if (need.gpuMillis === 0) return undefined;
   const rooms: { type: number; gpus: number; hosts: number }[] = [];
   let unfilled = config.hosts;
   for (const [type, spec] of hostTypesOf(config).entries()) {
@@ -65,17 +93,19 @@ export function minimalGangHostTypes(
     // `config.hosts`.
     const hosts = config.fixed ? Math.min(unfilled, spec.maxHosts) : spec.maxHosts;
     unfilled -= hosts;
-    if (!isOfType(spec.gpuType, gpuType)) continue;
-    if (spec.gpus * 1000 >= need.gpuMillis) return undefined;
+    if (!suits(spec, job)) continue;
+    if (hostCount === undefined && spec.gpus * 1000 >= need.gpuMillis) return undefined;
     const free = resourceVector(spec.cpuMillis, spec.memoryMb, spec.gpus * 1000, spec.vramMb);
     rooms.push({ type, gpus: gpusIn(free, need), hosts });
   }
+  const shares = hostCount === undefined ? undefined : evenShares(need, hostCount);
   const taken: number[] = [];
   let left = need.gpuMillis / 1000;
   for (const { type, gpus, hosts } of rooms.sort((a, b) => b.gpus - a.gpus)) {
     for (let count = 0; count < hosts && left > 0 && gpus > 0; count++) {
-      if (taken.push(type) > config.hosts) return undefined;
-      left -= gpus;
+      const share = shares?.[taken.length] ?? gpus;
+      if (share > gpus || taken.push(type) > config.hosts) return undefined;
+      left -= share;
     }
   }
   return left > 0 ? undefined : taken;
@@ -83,9 +113,9 @@ export function minimalGangHostTypes(
 
 export function minimalHostTypesForExecution(
   state: SchedulerState,
-  { need, gpuType }: Execution,
+  gang: Execution,
 ): number[] | undefined {
-  return minimalGangHostTypes(state.config, need, gpuType);
+  return minimalGangHostTypes(state.config, gang);
 }
 
 /**
@@ -100,13 +130,15 @@ export function maxGangHostsOfType(plan: readonly number[], type: number): numbe
 /**
  * Chooses the fewest hosts among `rooms` that together hold a multi-host job: those with most room
  * first, and for the remainder the smallest that suffices, which leaves larger ones to other jobs.
- * Undefined if there is too little room, or more hosts are needed than `spreadExtraHosts` allows.
+ * A job with a `hostCount` gets exactly that many. Undefined if there is too little room, or more
+ * hosts are needed than `spreadExtraHosts` allows.
  */
 export function packGangOntoHosts(
   state: SchedulerState,
   gang: Execution,
   rooms: readonly HostGpuOffer[],
 ): HostGpuOffer[] | undefined {
+  if (gang.hostCount !== undefined) return packShares(evenShares(gang.need, gang.hostCount), rooms);
   const sorted = rooms
     .filter(({ gpus }) => gpus > 0)
     .sort((a, b) => b.gpus - a.gpus || a.host.id - b.host.id);
@@ -130,13 +162,30 @@ export function packGangOntoHosts(
   return undefined;
 }
 
+/** Puts each share, largest first, on another host: the one with the least room that suffices. */
+function packShares(
+  shares: readonly number[],
+  rooms: readonly HostGpuOffer[],
+): HostGpuOffer[] | undefined {
+  const left = rooms
+    .filter(({ gpus }) => gpus >= shares.at(-1)!)
+    .sort((a, b) => a.gpus - b.gpus || a.host.id - b.host.id);
+  const taken: HostGpuOffer[] = [];
+  for (const gpus of shares) {
+    const at = left.findIndex((room) => room.gpus >= gpus);
+    if (at === -1) return undefined;
+    taken.push({ host: left.splice(at, 1)[0]!.host, gpus });
+  }
+  return taken;
+}
+
 /**
  * The number of GPUs that a multi-host job could get on this host now. On a booting host, only the
  * GPUs not yet promised to other work count.
  */
 export function idleGpuOffer(state: SchedulerState, gang: Execution, host: Host): HostGpuOffer {
   const isOpen =
-    isOfType(host.gpuType, gang.gpuType) &&
+    suits(state.hostTypes[host.type]!, gang) &&
     !host.isSuspect &&
     (host.reservedFor === -1 || host.reservedFor === gang.id) &&
     !isHostInStartBackoff(state, host, state.sessions[gang.session]!);
@@ -148,8 +197,8 @@ export function idleGpuOffer(state: SchedulerState, gang: Execution, host: Host)
 }
 
 /** The number of GPUs that a multi-host job could get on this host if nothing else ran there. */
-export function fullHostGpuOffer(gang: Execution, host: Host): HostGpuOffer {
-  if (!isOfType(host.gpuType, gang.gpuType) || host.isSuspect) return { host, gpus: 0 };
+export function fullHostGpuOffer(state: SchedulerState, gang: Execution, host: Host): HostGpuOffer {
+  if (!suits(state.hostTypes[host.type]!, gang) || host.isSuspect) return { host, gpus: 0 };
   const free = { ...host.spec, gpuMillis: host.spec.gpuMillis - excludedGpuMillis(host) };
   return { host, gpus: gpusIn(free, gang.need) };
 }

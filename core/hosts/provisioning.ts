@@ -1,7 +1,8 @@
-import { gpuSizesOf } from '../config/config.ts';
+import { gpuSizesOf, servesPartition } from '../config/config.ts';
 import { newGpu } from '../state/gpu.ts';
-import { isOfGpuType } from '../state/gpu-type-matching.ts';
+import { meetsConstraints } from '../state/gpu-type-matching.ts';
 import { type Host, newHost } from '../state/host.ts';
+import { ANY_HOST, type HostConstraints } from '../state/partitions.ts';
 import {
   addInto,
   fitsIn,
@@ -28,9 +29,13 @@ export function totalHostCount(state: SchedulerState): number {
  * Index of the first host type that can hold `need` and has fewer than its `maxHosts` hosts; -1 for
  * none.
  */
-function typeFor(state: SchedulerState, need: Readonly<ResourceVector>, gpuType: string): number {
+function typeFor(
+  state: SchedulerState,
+  need: Readonly<ResourceVector>,
+  wanted: HostConstraints,
+): number {
   return state.hostTypes.findIndex(
-    (type, index) => hostTypeFits(type, need, gpuType) && state.hostsOfType[index]! < type.maxHosts,
+    (type, index) => hostTypeFits(type, need, wanted) && state.hostsOfType[index]! < type.maxHosts,
   );
 }
 
@@ -50,9 +55,9 @@ export function mayProvision(state: SchedulerState): boolean {
 export function provision(
   state: SchedulerState,
   need: Readonly<ResourceVector>,
-  gpuType: string,
+  wanted: HostConstraints,
 ): Host | undefined {
-  const type = mayProvision(state) ? typeFor(state, need, gpuType) : -1;
+  const type = mayProvision(state) ? typeFor(state, need, wanted) : -1;
   return type === -1 ? undefined : provisionHostOfType(state, type);
 }
 
@@ -68,7 +73,7 @@ export function provisionHostOfType(state: SchedulerState, type: number): Host |
 /** Adds a pending host for a machine that joins unrequested, unless the cluster is full. */
 export function addUnrequestedHost(state: SchedulerState): void {
   if (totalHostCount(state) < state.bounds.max)
-    addPending(state, Math.max(0, typeFor(state, ZERO_RESOURCES, '')));
+    addPending(state, Math.max(0, typeFor(state, ZERO_RESOURCES, ANY_HOST)));
 }
 
 function addPending(state: SchedulerState, type: number): Host {
@@ -91,14 +96,13 @@ function hasRoom(state: SchedulerState, host: Host, claimant: HostClaimant): boo
     host.nominated.cpuMillis + need.cpuMillis <= host.spec.cpuMillis &&
     host.nominated.memoryMb + need.memoryMb <= host.spec.memoryMb &&
     host.nominated.vramMb + need.vramMb <= host.spec.vramMb &&
-    isOfGpuType(state, host, claimant)
+    meetsConstraints(state, host, claimant)
   );
 }
 
 /** An execution, or a session that reserves its GPUs, that waits for a host. */
-export interface HostClaimant {
+export interface HostClaimant extends HostConstraints {
   readonly need: Readonly<ResourceVector>;
-  readonly gpuType: string;
   /** id of the starting host that is expected to serve this work; -1 for none */
   nominated: number;
 }
@@ -113,7 +117,7 @@ export function claimRoomOnBootingHost(
   size = claimant.need,
 ): void {
   if (claimant.nominated !== -1 || state.config.scaling === 'none') return;
-  const { need, gpuType } = claimant;
+  const { need } = claimant;
   let host: Host | undefined;
   for (const id of state.pending) {
     if (hasRoom(state, state.hosts[id]!, claimant) && fitsIn(size, state.hosts[id]!.spec)) {
@@ -121,7 +125,7 @@ export function claimRoomOnBootingHost(
       break;
     }
   }
-  host ??= provision(state, size, gpuType);
+  host ??= provision(state, size, claimant);
   if (host === undefined) return;
   addInto(host.nominated, need);
   claimant.nominated = host.id;
@@ -153,10 +157,13 @@ export function askForHosts(
   state: SchedulerState,
   lacking: number,
   need: Readonly<ResourceVector>,
-  gpuType: string,
+  wanted: HostConstraints,
 ): void {
   if (state.config.scaling === 'none') return;
-  for (let more = lacking - state.pending.length; more > 0; more--) {
-    if (provision(state, need, gpuType) === undefined) return;
+  const serves = (id: number): boolean =>
+    servesPartition(state.hostTypes[state.hosts[id]!.type]!, wanted.partition);
+  const starting = wanted.partition === undefined ? state.pending : state.pending.filter(serves);
+  for (let more = lacking - starting.length; more > 0; more--) {
+    if (provision(state, need, wanted) === undefined) return;
   }
 }

@@ -1,8 +1,10 @@
+import { servesPartition } from '../config/config.ts';
 import type { HostType } from '../config/options.ts';
 import type { HostRefusal } from '../delay-reasons.ts';
 import type { Execution } from '../state/execution.ts';
-import { hasAllowedGpus, hasGpuType, isOfGpuType } from '../state/gpu-type-matching.ts';
+import { hasAllowedGpus, hasGpuType, meetsConstraints } from '../state/gpu-type-matching.ts';
 import { devicesCanHold, type Host } from '../state/host.ts';
+import type { HostConstraints } from '../state/partitions.ts';
 import type { PlacementRequest } from '../state/placement-request.ts';
 import { canAllocate, isReservedAgainst } from '../state/resource-ledger.ts';
 import { fitsIn, type ResourceVector } from '../state/resources.ts';
@@ -26,7 +28,7 @@ export function couldHoldReplica(state: SchedulerState, host: Host, session: Ses
     host.state === 'up' &&
     !host.isSuspect &&
     fitsIn(session.need, host.spec) &&
-    isOfGpuType(state, host, session) &&
+    meetsConstraints(state, host, session) &&
     !isHostBarredForSession(state, host, session)
   );
 }
@@ -95,7 +97,7 @@ export function admitsExecution(
 ): boolean {
   return (
     canAllocate(state, host, execution.need, execution) &&
-    isOfGpuType(state, host, execution) &&
+    meetsConstraints(state, host, execution) &&
     !isHostInStartBackoff(state, host, session)
   );
 }
@@ -107,10 +109,10 @@ export function admitsExecution(
 export function couldEverFit(
   state: SchedulerState,
   need: Readonly<ResourceVector>,
-  gpuType: string,
+  wanted: HostConstraints,
 ): boolean {
   return (
-    state.site !== undefined || state.hostTypes.some((type) => hostTypeFits(type, need, gpuType))
+    state.site !== undefined || state.hostTypes.some((type) => hostTypeFits(type, need, wanted))
   );
 }
 
@@ -118,9 +120,10 @@ export function couldEverFit(
 export function hostTypeFits(
   type: HostType,
   need: Readonly<ResourceVector>,
-  gpuType: string,
+  { gpuType, partition }: HostConstraints,
 ): boolean {
   return (
+    servesPartition(type, partition) &&
     need.gpuMillis <= type.gpus * 1000 &&
     need.cpuMillis <= type.cpuMillis &&
     need.memoryMb <= type.memoryMb &&
@@ -144,7 +147,8 @@ export function hostRefusalOf(
   const { need } = execution;
   if (host.state === 'draining' || host.state === 'releasing') return 'draining';
   if (host.state !== 'up' || host.isSuspect) return 'not-up';
-  if (!isOfGpuType(state, host, execution)) return 'gpu-type';
+  if (!servesPartition(state.hostTypes[host.type]!, execution.partition)) return 'partition';
+  if (!meetsConstraints(state, host, execution)) return 'gpu-type';
   if (!fitsIn(need, host.spec)) return 'too-small';
   if (need.gpuMillis > host.idle.gpuMillis) return 'idle-gpus';
   if (need.cpuMillis > host.idle.cpuMillis) return 'idle-cpu';

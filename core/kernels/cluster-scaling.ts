@@ -13,6 +13,7 @@ import {
   markScalingRoundDue,
 } from '../state/dirty-marks.ts';
 import type { Host } from '../state/host.ts';
+import { ANY_HOST } from '../state/partitions.ts';
 import { ZERO_RESOURCES } from '../state/resources.ts';
 import type { SchedulerState } from '../state/state.ts';
 import {
@@ -128,7 +129,7 @@ export function scaleCluster(state: SchedulerState): void {
     marks.load = false;
     if (config.scaling === 'predictive') scaling.wanted = askPolicyForHostRange(state) ?? null;
     for (let more = target(state) - active(state); more > 0; more--) {
-      if (provision(state, ZERO_RESOURCES, '') === undefined) break;
+      if (provision(state, ZERO_RESOURCES, ANY_HOST) === undefined) break;
       // Let waiting work be assigned to the host that was just requested.
       markFleetDirty(state);
     }
@@ -260,9 +261,10 @@ function isGangWaiting(state: SchedulerState): boolean {
 
 /** Whether the first waiting cell needs a type of host for which other hosts must make room. */
 function headLacksItsType(state: SchedulerState): boolean {
-  const { need, gpuType, nominated } = state.queue.first()!;
+  const head = state.queue.first()!;
+  const { need, nominated } = head;
   const suits = (id: number): boolean =>
-    hostTypeFits(state.hostTypes[state.hosts[id]!.type]!, need, gpuType);
+    hostTypeFits(state.hostTypes[state.hosts[id]!.type]!, need, head);
   return nominated === -1 && totalHostCount(state) >= state.bounds.max && !state.up.some(suits);
 }
 

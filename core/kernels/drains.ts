@@ -84,7 +84,7 @@ function moveWhatCan(state: SchedulerState, host: Host): void {
     if (target !== undefined) startMigration(state, session, replica, target, null);
     else if (!host.drainOrdered) cancelDrain(state, host);
     else if (state.pending.length === 0 && mayProvision(state) && deservesHost)
-      askForHosts(state, 1, session.need, session.gpuType);
+      askForHosts(state, 1, session.need, session);
   }
 }
 

@@ -128,13 +128,14 @@ export function kernelWaitStep(state: SchedulerState, session: Session): number 
 
 /** Puts the kernel in the placement queue, where its missing replicas wait for hosts. */
 export function enqueueForPlacement(state: SchedulerState, session: Session): void {
-  const { id, need, gpuType } = session;
+  const { id, need, gpuType, partition } = session;
   const isNew = countVotingReplicas(session) === 0 && !(state.site && session.executed > 0);
   const { gpuMillis, cpuMillis, memoryMb, vramMb } = need;
   session.waitingSince = state.now;
   const count = state.site === undefined ? '' : `,${session.replicaCount}`;
+  const where = partition === undefined ? '' : `,${partition}`;
   session.waitingAs = isNew
-    ? `${gpuMillis},${cpuMillis},${memoryMb},${vramMb},${gpuType}${count}`
+    ? `${gpuMillis},${cpuMillis},${memoryMb},${vramMb},${gpuType}${count}${where}`
     : `kernel ${id}`;
   state.placementQueue.add(session, mayExceedSubscription(state, session));
   markActiveCellDirty(state, session);

@@ -158,6 +158,7 @@ function isWithin(session: Session): (other: Session) => boolean {
   return (other) =>
     fitsIn(other.need, session.need) &&
     other.gpuType === session.gpuType &&
+    other.partition === session.partition &&
     other.replicaCount <= session.replicaCount &&
     countVotingReplicas(session) === 0;
 }
@@ -213,7 +214,7 @@ function tryPlace(state: SchedulerState, session: Session): boolean {
   if (lacking === 0) return true;
   if (state.reserves) claimRoomOnBootingHost(state, session);
   else if (session.replicaCount === 1 || rentsHostsForStandbys(state))
-    askForHosts(state, lacking, session.need, session.gpuType);
+    askForHosts(state, lacking, session.need, session);
   return false;
 }
 

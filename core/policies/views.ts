@@ -183,6 +183,10 @@ export interface ExecutionView extends JobMetadata {
   readonly vramMb: number;
   /** the GPU type that the cell asks for; '' for any */
   readonly gpuType: string;
+  /** with `--partitions`, the cell runs only on hosts whose `type.partitions` has this name */
+  readonly partition?: string | undefined;
+  /** the number of hosts over which the job runs, if its log has several */
+  readonly hostCount?: number | undefined;
   /** wall time for which the cell has run on its GPUs so far */
   readonly servedMs: number;
   /** id of the host on which the cell runs; -1 while the cell waits */

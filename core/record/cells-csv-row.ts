@@ -13,6 +13,8 @@ export interface CellRowExtraFields {
   readonly userId: string;
   readonly jobId: string;
   readonly gpuIds: string;
+  /** the job's wait in an imported log; -1 or undefined if unknown */
+  readonly recordedWaitMs?: number | undefined;
 }
 
 /** The members of an execution that a row of cells.csv holds. */
@@ -43,6 +45,8 @@ export function fillCellRow(
 ): CsvField[] {
   const done = facts.status === 'completed';
   const tct = taskCompletionMs(execution);
+  const delay = startDelayMs(execution);
+  const { recordedWaitMs = -1 } = facts;
   let at = 0;
   row[at++] = facts.sessionId;
   row[at++] = execution.cell;
@@ -61,12 +65,15 @@ export function fillCellRow(
   row[at++] = execution.migrations;
   row[at++] = execution.ranOn;
   row[at++] = execution.replica;
-  row[at++] = startDelayMs(execution);
+  row[at++] = delay;
   row[at++] = tct;
   for (let step = 0; step < CELL_STEPS.length; step++) row[at++] = execution.steps[step]!;
   row[at++] = done && facts.durationMs > 0 ? tct / facts.durationMs : null;
   row[at++] = facts.userId;
   row[at++] = facts.jobId;
   row[at++] = facts.gpuIds;
+  row[at++] = done || execution.ranOn !== -1 ? execution.submittedAt + delay : null;
+  row[at++] = facts.status === 'unfinished' ? null : execution.submittedAt + tct;
+  row[at++] = recordedWaitMs === -1 ? null : recordedWaitMs;
   return row;
 }

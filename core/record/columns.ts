@@ -123,6 +123,14 @@ export const CELL_COLUMNS: readonly ReportColumn[] = [
     ),
     isNew: true,
   },
+  ...[
+    integer('start_ms', 'when its code started, submit_ms + delay_ms; empty if it never ran'),
+    integer('end_ms', 'when it was answered, submit_ms + tct_ms; empty if it is unfinished'),
+    integer(
+      'recorded_wait_ms',
+      "how long the job waited on the real cluster, according to the trace's log; empty if unknown",
+    ),
+  ].map((column) => ({ ...column, isNew: true as const })),
 ];
 
 export const SESSION_COLUMNS: readonly ReportColumn[] = [

@@ -77,6 +77,9 @@ export interface Execution extends DeviceLease {
   ticket: number;
   need: Readonly<ResourceVector>;
   gpuType: string;
+  partition: string | undefined;
+  /** the exact number of hosts of a multi-host job; undefined if the scheduler chooses it */
+  hostCount: number | undefined;
   submittedAt: number;
   expectedMs: number;
   /**
@@ -193,6 +196,8 @@ export function newExecution(slot: number): Execution {
     ticket: 0,
     need: ZERO_RESOURCES,
     gpuType: '',
+    partition: undefined,
+    hostCount: undefined,
     submittedAt: 0,
     expectedMs: -1,
     idleMs: 0,

@@ -1,6 +1,8 @@
+import { servesPartition } from '../config/config.ts';
 import type { HostType } from '../config/options.ts';
 import type { Execution } from './execution.ts';
 import { countBits, type Host } from './host.ts';
+import type { HostConstraints } from './partitions.ts';
 import type { SchedulerState } from './state.ts';
 
 /**
@@ -75,15 +77,16 @@ export function hasGpuType(
   return count * 1000 >= Math.max(1, gpuMillis) && (sharesGpus || count === type.gpuModels.length);
 }
 
-/** Whether the host has the type of GPU that a session or cell asks for. */
-export function isOfGpuType(
+/** Whether the host has the type of GPU that a session or cell asks for, and is in its partition. */
+export function meetsConstraints(
   state: SchedulerState,
   host: Host,
-  { gpuType, need }: Pick<Execution, 'gpuType' | 'need'>,
+  { gpuType, partition, need }: HostConstraints & Pick<Execution, 'need'>,
 ): boolean {
+  if (gpuType === '' && partition === undefined) return true;
+  const type = state.hostTypes[host.type]!;
   return (
-    gpuType === '' ||
-    hasGpuType(state.hostTypes[host.type]!, gpuType, need.gpuMillis, state.sharesGpus)
+    servesPartition(type, partition) && hasGpuType(type, gpuType, need.gpuMillis, state.sharesGpus)
   );
 }
 
@@ -91,7 +94,7 @@ export function isOfGpuType(
 export function allowedGpuBits(state: SchedulerState, host: Host, cell: Execution): number {
   if (cell.gpuType === '' || state.site === undefined || cell.need.gpuMillis === 0)
     return ALL_GPU_BITS;
-  if (!isOfGpuType(state, host, cell)) return 0;
+  if (!meetsConstraints(state, host, cell)) return 0;
   const type = state.hostTypes[host.type]!;
   const matching = gpuBitsMatchingType(type, cell.gpuType);
   return countBits(matching) === (type.gpuModels?.length ?? 0) ? ALL_GPU_BITS : matching;

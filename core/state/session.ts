@@ -63,6 +63,7 @@ export interface Session {
   state: 'open' | 'closing' | 'closed';
   need: Readonly<ResourceVector>;
   gpuType: string;
+  partition: string | undefined;
   /** id of the session's user; -1 if the user is not known */
   user: number;
   /**
@@ -163,6 +164,7 @@ export function newSession(
     state: 'open',
     need,
     gpuType,
+    partition: undefined,
     user: -1,
     lastGpuMillis: need.gpuMillis,
     openedAt: at,

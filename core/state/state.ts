@@ -19,6 +19,7 @@ import type { Host } from './host.ts';
 import { HostIndex } from './host-index.ts';
 import { HOST_ORDERS, type HostOrder } from './host-sort-orders.ts';
 import type { MemoryBookingRules } from './memory-booking-rules.ts';
+import { partitionOverlapOf } from './partitions.ts';
 import { PlacementQueue } from './placement-queue.ts';
 import type { PlacementStrategy } from './placement-request.ts';
 import { RunningCellsByHost } from './running-cells-by-host.ts';
@@ -253,7 +254,10 @@ export function newState(
     inBatch: false,
     index: new HostIndex(used.map((name) => HOST_ORDERS[name])),
     orders,
-    queue: new WaitQueue(queueComparator(config, policy, policyState)),
+    queue: new WaitQueue(
+      queueComparator(config, policy, policyState),
+      partitionOverlapOf(config.hostTypes),
+    ),
     runs:
       takesTurns || sharesGpus || policyReadsCluster(policy) ? new RunningCellsByHost() : undefined,
     contenders: takesTurns ? new ContendingUsers(shares) : undefined,
@@ -318,6 +322,8 @@ export function executionViewOf(execution: Execution, now = -1): ExecutionView {
     memoryMb: execution.need.memoryMb,
     vramMb: execution.need.vramMb,
     gpuType: execution.gpuType,
+    partition: execution.partition,
+    hostCount: execution.hostCount,
     servedMs:
       execution.servedMs + (until === undefined ? 0 : activeRunMs({ now: until }, execution)),
     // Queue comparators pass no `now`, so they see host -1 even after allocation. That keeps the

@@ -1,5 +1,6 @@
 import { assert } from '../errors.ts';
 import { type Execution, mayShareGpu } from './execution.ts';
+import type { PartitionOverlap } from './partitions.ts';
 import type { ResourceVector } from './resources.ts';
 import { URGENCY } from './user-fair-share.ts';
 
@@ -14,6 +15,7 @@ const MAX_MOVES = 16;
 export interface WaitClass {
   readonly need: Readonly<ResourceVector>;
   readonly gpuType: string;
+  readonly partition: string | undefined;
   readonly isGang: boolean;
   /** its cells may share a GPU, and so need no idle one */
   readonly mayShare: boolean;
@@ -52,12 +54,15 @@ export class WaitQueue {
   /** the waiting jobs that need several hosts, in order of submission */
   readonly gangs: Execution[] = [];
   readonly compare: ExecutionComparator;
+  /** An execution holds up only those of partitions that overlap with its own. */
+  readonly overlaps: PartitionOverlap;
   private readonly classes = new Map<string, WaitClass>();
   /** the result of `front`, until the queue changes */
   private knownFront: readonly Execution[] | undefined;
 
-  constructor(compare: ExecutionComparator) {
+  constructor(compare: ExecutionComparator, overlaps: PartitionOverlap = () => true) {
     this.compare = compare;
+    this.overlaps = overlaps;
   }
 
   add(execution: Execution): void {
@@ -65,11 +70,12 @@ export class WaitQueue {
     const key = classKey(execution);
     let group = this.classes.get(key);
     if (group === undefined) {
-      const { need, gpuType } = execution;
+      const { need, gpuType, partition } = execution;
       const isGang = execution.parts !== undefined;
       group = {
         need,
         gpuType,
+        partition,
         isGang,
         mayShare: mayShareGpu(execution),
         entries: [],
@@ -115,20 +121,22 @@ export class WaitQueue {
     this.gpuMillis -= execution.need.gpuMillis;
   }
 
-  /** The execution at the head of the wait queue; undefined if the queue is empty. */
-  first(): Execution | undefined {
+  /** The head of the wait queue, or the first execution that competes for this partition's hosts. */
+  first(partition?: string): Execution | undefined {
     let first: Execution | undefined;
     for (const group of this.classes.values()) {
+      if (!this.overlaps(partition, group.partition)) continue;
       const head = group.entries[group.head]!;
       if (first === undefined || this.compare(head, first) < 0) first = head;
     }
     return first;
   }
 
-  /** The waiting execution that was submitted earliest, regardless of the queue's order. */
-  oldest(): Execution | undefined {
+  /** As `first`, but by submission, regardless of the queue's order. */
+  oldest(partition?: string): Execution | undefined {
     let oldest: Execution | undefined;
     for (const group of this.classes.values()) {
+      if (!this.overlaps(partition, group.partition)) continue;
       for (let at = group.head; at < group.entries.length; at++) {
         const entry = group.entries[at]!;
         if (oldest === undefined || comesEarlier(entry, oldest)) oldest = entry;
@@ -136,6 +144,21 @@ export class WaitQueue {
       }
     }
     return oldest;
+  }
+
+  /** The waiting executions that were submitted before all that compete for their hosts. */
+  oldestOfPartitions(): Execution[] {
+    const ofAll = this.oldest();
+    if (ofAll === undefined) return [];
+    if (ofAll.partition === undefined) return [ofAll];
+    const partitions = new Set<string | undefined>();
+    for (const { partition } of this.classes.values()) partitions.add(partition);
+    return [...partitions]
+      .flatMap((partition) => {
+        const oldest = this.oldest(partition)!;
+        return oldest.partition === partition ? oldest : [];
+      })
+      .sort(bySubmission);
   }
 
   /** All waiting executions, in queue order. */
@@ -204,9 +227,9 @@ export class WaitQueue {
   /**
    * Tries candidates in queue order until each class is blocked or exhausted. `mayServe` skips
    * whole classes. `serve` must remove the execution from the queue when it succeeds. With
-   * `strict`, the pass stops at the first blocked execution. With `before`, only executions ahead
-   * of that one are tried. Once an execution is blocked, `isClosed` may say that the rest of its
-   * class would be too. The class is then skipped until another execution has been served.
+   * `strict`, no execution overtakes one that competes for its hosts. With `before`, only
+   * executions ahead of that one are tried. Once an execution is blocked, `isClosed` may say that
+   * the rest of its class would be too. The class is then skipped until another has been served.
    */
   pass(
     mayServe: (group: WaitClass) => boolean,
@@ -236,9 +259,14 @@ export class WaitQueue {
       }
       if (best === undefined || candidate === undefined) return;
       if (before !== null && this.compare(candidate, before) > 0) return;
-      const outcome = serve(candidate, best);
-      if (outcome !== 'served' && strict) return;
-      if (outcome === 'blocked-class') best.cursor = -1;
+      const { partition } = best;
+      const isBehind = strict && partition !== undefined && this.first(partition) !== candidate;
+      const outcome = isBehind ? 'blocked-class' : serve(candidate, best);
+      if (outcome !== 'served' && strict) {
+        if (partition === undefined) return;
+        for (const group of this.classes.values())
+          if (group.partition === partition || group.partition === undefined) group.cursor = -1;
+      } else if (outcome === 'blocked-class') best.cursor = -1;
       else if (outcome === 'blocked-self') {
         best.cursor++;
         if (best.cursor < best.entries.length) best.isClosed ??= isClosed(best);
@@ -298,7 +326,8 @@ export function rejectBackfill(
 
 function classKey(execution: Execution): string {
   const { gpuMillis, cpuMillis, memoryMb, vramMb } = execution.need;
-  return `${gpuMillis},${cpuMillis},${memoryMb},${vramMb},${mayShareGpu(execution)},${execution.gpuType}`;
+  const { gpuType, partition = '', hostCount = '' } = execution;
+  return `${gpuMillis},${cpuMillis},${memoryMb},${vramMb},${mayShareGpu(execution)},${hostCount},${gpuType}\0${partition}`;
 }
 
 /** Index just behind the last entry that does not come after `execution`. */

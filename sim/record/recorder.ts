@@ -330,6 +330,7 @@ export class Recorder implements SimulationObserver {
     facts.userId = trace.users[trace.sessions.user[execution.session]!]!;
     facts.jobId = this.jobs?.[index] ?? '';
     facts.gpuIds = this.cellGpus.textOf(execution);
+    facts.recordedWaitMs = trace.cells.recordedWaitMs?.[index];
     cells.row(fillCellRow(this.row, execution, facts));
   }
 

@@ -94,7 +94,7 @@ export function summarize(input: SummaryInput): RunSummary {
     ...gpuHourColumns(state, done),
     ...money(state, done),
     energy_kwh: energyOf(state, done.at),
-    knows_future: Number(knowsFuture(policy, config)),
+    knows_future: Number(knowsFuture(policy, config, trace)),
     ...waitColumns(trace, recorder),
     state_losses: recorder.lostState?.losses ?? 0,
     rerun_gpu_hours: (recorder.lostState?.rerunGpuMs ?? 0) / GPU_MS_PER_HOUR,

@@ -7,6 +7,9 @@ export interface Job {
   readonly gpus: number;
   readonly submitS: number;
   readonly runS: number;
+  readonly partition?: string | undefined;
+  readonly hostCount?: number | undefined;
+  readonly estimateMs?: number | undefined;
 }
 
 /** As in published logs, most jobs have one GPU. */
@@ -43,12 +46,13 @@ export function jobId(index: number): string {
 /** A trace with one session for each job, named by `jobId`. */
 export function traceOfJobs(jobs: readonly Job[]): Trace {
   const builder = new TraceBuilder();
-  for (const [id, { user, gpus, submitS, runS }] of jobs.entries()) {
+  for (const [id, { user, gpus, submitS, runS, partition, ...ofLog }] of jobs.entries()) {
     const submitMs = 1000 * submitS;
     const durationMs = 1000 * runS;
     const about = { id: jobId(id), user, startMs: submitMs, endMs: submitMs + durationMs };
     const shape = { gpuMillis: 1000 * gpus, cpuMillis: 0, memoryMb: 0, vramMb: 0 };
-    builder.addCell({ session: builder.addSession(about), submitMs, durationMs, shape });
+    const session = builder.addSession({ ...about, partition });
+    builder.addCell({ session, submitMs, durationMs, shape, ...ofLog });
   }
   return builder.build({ name: 'jobs', source: 'drawn for a test' });
 }

@@ -271,9 +271,9 @@ test('trace.json that is not ours, newer or wrong is refused', async () => {
     ['3', 'file-corrupt', /is not an object/],
     ['{"format":"x"}', 'trace-bad-value', /"format" is "x"/],
     [
-      '{"format":"nbos-trace","version":3}',
+      '{"format":"nbos-trace","version":4}',
       'format-version',
-      /version 3; this program reads up to 2/,
+      /version 4; this program reads up to 3/,
     ],
     [
       '{"format":"nbos-trace","version":1,"time_unit":"s"}',

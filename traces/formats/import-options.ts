@@ -71,6 +71,23 @@ export const IMPORT_OPTIONS = {
     of: 'tables of jobs',
     meaning: 'what becomes a session: each job, all of a user, or those that follow each other',
   },
+  partitions: {
+    flag: 'partitions',
+    type: 'boolean',
+    default: false,
+    of: 'tables of jobs',
+    meaning:
+      'keep each job in its partition or virtual cluster, on the hostTypes whose `partitions` name it',
+  },
+  estimates: {
+    flag: 'estimates',
+    type: 'choice',
+    default: 'exact',
+    choices: ['exact', 'limits'],
+    of: 'tables of jobs',
+    meaning:
+      "the run times that backfilling expects, either the true ones or the jobs' time limits",
+  },
   badRows: {
     flag: 'bad-rows',
     type: 'choice',

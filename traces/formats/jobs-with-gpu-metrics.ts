@@ -82,7 +82,7 @@ export async function jobsToMeasuredSessions(
         builder,
         options,
         { samples, own, intervalMs, shares },
-        { ...span, gpuMemoryMb },
+        { ...span, gpuMemoryMb, partition: jobs.sessions.partition?.[job] },
       );
     }
     for (const i of order) isUsed[i] = 1;

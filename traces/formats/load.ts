@@ -22,7 +22,7 @@ import { JOB_FORMATS } from './jobs/known-formats.ts';
 import { JOB_METRIC_LABELS_BY_FORMAT, jobsToMeasuredSessions } from './jobs-with-gpu-metrics.ts';
 
 const MS_PER_HOUR = 3_600_000;
-const ADDED_COLUMNS = /^((memory|gpu_memory|gpu_load)=[^,]*(,|$))*$/;
+const ADDED_COLUMNS = /^((memory|gpu_memory|gpu_load|nodes|partition|time_limit)=[^,]*(,|$))*$/;
 
 /** Options of `loadTrace`. IMPORT_OPTIONS explains the inherited import options. */
 export interface LoadOptions extends Partial<ImportOptions> {
@@ -69,7 +69,7 @@ export async function loadTrace(path: string, options: LoadOptions = {}): Promis
   const resolved = resolveImportOptions(given as Partial<Record<ImportOptionName, never>>);
   refuseUnknownKeys('loadTrace()', given, [...Object.keys(resolved), 'format']);
   pathKindOf(path);
-  // --columns normally selects the generic 'columns' format. If it names only memory and load, keep
+  // --columns normally selects the generic 'columns' format. If it names only ADDED_COLUMNS, keep
   // the given or detected format, and add those columns to it.
   const named = ADDED_COLUMNS.test(resolved.columns) ? format : 'columns';
   const found = named === 'auto' ? await detectFormat(path, resolved.jsonList) : named;
@@ -80,6 +80,12 @@ export async function loadTrace(path: string, options: LoadOptions = {}): Promis
       'usage',
       '--sessions: with --gpu-metrics each job is a session',
       'Leave it out.',
+    );
+  if (labels !== undefined && resolved.estimates === 'limits')
+    throw new NbosError(
+      'usage',
+      '--estimates limits: with --gpu-metrics a job becomes several cells, which have no time limit',
+      'Leave out one of the two flags.',
     );
   if (resolved.gpuMetrics !== '' && told !== 'jupyterhub' && labels === undefined)
     throw new NbosError(
@@ -103,6 +109,7 @@ export async function loadTrace(path: string, options: LoadOptions = {}): Promis
   });
   const imported = labels ? await jobsToMeasuredSessions(context, logged.trace, labels) : logged;
   let { trace } = imported;
+  refuseUnmetOptions(trace, context, told);
   const bad = resolved.badRows === 'drop' ? faults.list() : [];
   const rows = bad.reduce((sum, { count }) => sum + count, 0);
   if (rows > 0) notes.add('work-unread', 'rows that cannot be read', bad[0]!.first, rows);
@@ -122,6 +129,25 @@ export async function loadTrace(path: string, options: LoadOptions = {}): Promis
     hostTypes: recorded,
     site: site && resolved.arrivalRate !== 1 ? { ...site, spanMs: trace.endMs } : site,
   };
+}
+
+/** --partitions and --estimates must not pass without effect on a source that lacks their column. */
+function refuseUnmetOptions(
+  { sessions, cells }: Trace,
+  { path, options }: ImportContext,
+  format: TraceFormat,
+): void {
+  const refuse = (flag: string, what: string, sacctField: string, field: string): never => {
+    const hint =
+      format === 'native'
+        ? `Import the log again with ${flag}.`
+        : `Export ${sacctField} from Slurm, or name the column of a table of jobs with --columns ${field}.`;
+    throw new NbosError('usage', `${flag}: no job of ${path} has ${what}`, hint);
+  };
+  if (options.partitions && sessions.partition === undefined)
+    refuse('--partitions', 'a partition', 'Partition', 'partition=COLUMN');
+  if (options.estimates === 'limits' && cells.estimateMs === undefined)
+    refuse('--estimates limits', 'a time limit', 'Timelimit', 'time_limit=COLUMN:UNIT');
 }
 
 /** A trace that asks for other GPU time than its source would mislead every study of it. */

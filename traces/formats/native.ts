@@ -14,9 +14,11 @@ import {
   GPU_MEMORY_COLUMN,
   HEADER_FILE,
   JOB_COLUMN,
+  JOB_LOG_COLUMNS,
   NATIVE_CELL_COLUMNS,
   NATIVE_SESSION_COLUMNS,
   type NativeHeader,
+  PARTITION_COLUMN,
   PRIORITY_COLUMN,
   readNativeHeader,
   SESSIONS_FILE,
@@ -34,11 +36,17 @@ const TABLES = [SESSIONS_FILE, CELLS_FILE] as const;
 const MAX_INDEX = 0xfffffffe;
 const SESSION_COLUMNS = {
   required: NATIVE_SESSION_COLUMNS.slice(0, 3),
-  optional: [...NATIVE_SESSION_COLUMNS.slice(3), GPU_MEMORY_COLUMN],
+  optional: [...NATIVE_SESSION_COLUMNS.slice(3), GPU_MEMORY_COLUMN, PARTITION_COLUMN],
 };
 const CELL_COLUMNS = {
   required: NATIVE_CELL_COLUMNS.slice(0, 4),
-  optional: [...NATIVE_CELL_COLUMNS.slice(4), JOB_COLUMN, PRIORITY_COLUMN, DEADLINE_COLUMN],
+  optional: [
+    ...NATIVE_CELL_COLUMNS.slice(4),
+    JOB_COLUMN,
+    PRIORITY_COLUMN,
+    DEADLINE_COLUMN,
+    ...Object.values(JOB_LOG_COLUMNS),
+  ],
 };
 
 /**
@@ -199,6 +207,7 @@ function readSession(
     gpuType,
     user,
     gpuMemoryMb,
+    partition: plain(row.text(10)),
     ...(shape ? { shape } : {}),
   });
 }
@@ -255,6 +264,9 @@ export function createCellRowReader(
       job: plain(row.text(12)),
       priority: isGiven(row, 13) ? row.number(13) : undefined,
       dueInMs: isGiven(row, 14) ? row.integer(14) : undefined,
+      hostCount: isGiven(row, 15) ? row.integer(15, 1) : undefined,
+      estimateMs: isGiven(row, 16) ? row.integer(16) : undefined,
+      recordedWaitMs: isGiven(row, 17) ? row.integer(17) : undefined,
     });
   };
 }

@@ -86,7 +86,9 @@ function addJob(context: ImportContext, builder: TraceBuilder, job: Json, where:
       `${where}.attempts`,
       'an attempt starts before the one ahead of it',
     );
-  const session = builder.addSession({ id, startMs: submitted, endMs, user });
+  const partition = context.options.partitions ? job['vc'] : '';
+  if (typeof partition !== 'string') throwInvalidField(`${where}.vc`, partition, 'a name');
+  const session = builder.addSession({ id, startMs: submitted, endMs, user, partition });
   for (const { startMs, endMs: end, gpus } of attempts) {
     builder.addCell({
       session,

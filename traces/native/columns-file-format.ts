@@ -22,6 +22,10 @@ export interface ColumnsHeader {
   readonly priority?: readonly number[] | undefined;
   readonly dueInMs?: readonly number[] | undefined;
   readonly gpuMemoryMb?: readonly number[] | undefined;
+  readonly partition?: readonly string[] | undefined;
+  readonly hostCount?: readonly number[] | undefined;
+  readonly estimateMs?: readonly number[] | undefined;
+  readonly recordedWaitMs?: readonly number[] | undefined;
 }
 
 type Hashed = Omit<Trace, 'hash' | 'originMs'>;
@@ -41,6 +45,10 @@ function headerBytes(trace: Hashed): Buffer {
     priority: trace.cells.priority,
     dueInMs: trace.cells.dueInMs,
     gpuMemoryMb: trace.sessions.gpuMemoryMb,
+    partition: trace.sessions.partition,
+    hostCount: trace.cells.hostCount,
+    estimateMs: trace.cells.estimateMs,
+    recordedWaitMs: trace.cells.recordedWaitMs,
   };
   const text = Buffer.from(JSON.stringify(header));
   // Pad to a multiple of 8, so that Float64Array views can use the buffer without copying.

@@ -98,6 +98,7 @@ function view(path: string, buffer: ArrayBuffer): Omit<TraceColumns, 'hash'> {
       user,
       firstCell,
       gpuMemoryMb: header.gpuMemoryMb,
+      partition: header.partition,
     },
     cells: {
       count: c,
@@ -111,6 +112,9 @@ function view(path: string, buffer: ArrayBuffer): Omit<TraceColumns, 'hash'> {
       jobs: header.jobs,
       priority: header.priority,
       dueInMs: header.dueInMs,
+      hostCount: header.hostCount,
+      estimateMs: header.estimateMs,
+      recordedWaitMs: header.recordedWaitMs,
     },
   };
 }

@@ -7,10 +7,10 @@ import type { ImportNote } from './trace.ts';
 
 export const NATIVE_FORMAT = 'nbos-trace';
 /**
- * Version 2 added GPU_MEMORY_COLUMN. A trace without that column is still written as version 1, so
- * that earlier releases can read it.
+ * Version 2 added GPU_MEMORY_COLUMN, and version 3 added PARTITION_COLUMN and JOB_LOG_COLUMNS. A
+ * trace gets the lowest version that has its columns, so that earlier releases can read it.
  */
-export const NATIVE_VERSION = 2;
+export const NATIVE_VERSION = 3;
 export const HEADER_FILE = 'trace.json';
 export const SESSIONS_FILE = 'sessions.csv';
 export const CELLS_FILE = 'cells.csv';
@@ -51,6 +51,14 @@ export const JOB_COLUMN = 'job_id';
 export const PRIORITY_COLUMN = 'priority';
 /** An optional column of cells.csv: the time from a cell's submission to its deadline. */
 export const DEADLINE_COLUMN = 'due_in_ms';
+/** An optional column of sessions.csv: the partition to which the session is confined. */
+export const PARTITION_COLUMN = 'partition';
+/** Optional columns of cells.csv, by their names in `CellColumns`. */
+export const JOB_LOG_COLUMNS = {
+  hostCount: 'host_count',
+  estimateMs: 'estimate_ms',
+  recordedWaitMs: 'recorded_wait_ms',
+} as const;
 
 export interface FileChecksum {
   readonly bytes: number;

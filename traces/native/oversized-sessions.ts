@@ -1,10 +1,12 @@
+import { servesPartition } from '../../core/config/config.ts';
 import type { HostType } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
+import { pluralize } from '../../core/number-text.ts';
 import { fitsIn, type ResourceVector, resourceVector } from '../../core/state/resources.ts';
 import { type ImportNoteList, percentText, totalCellGpuMillisMs } from './import-notes.ts';
-import type { Trace } from './trace.ts';
-import { TraceBuilder } from './trace-builder.ts';
-import { cellInputOf } from './trace-copy.ts';
+import { partitionOf, type Trace } from './trace.ts';
+import { type CellInput, TraceBuilder } from './trace-builder.ts';
+import { cellInputOf, sessionInputOf } from './trace-copy.ts';
 
 /** What to do with a cell that needs more resources than any host has; see `fitToHosts`. */
 export type OversizePolicy = 'error' | 'drop' | 'clip' | 'spread';
@@ -13,38 +15,126 @@ const MILLIS = 1_000;
 
 type Shape = Readonly<ResourceVector>;
 
+/** What a cell or a session asks of the hosts. */
+export interface HostRequest {
+  readonly need: Shape;
+  readonly partition: string | undefined;
+  /** the number of hosts on which the job ran in its log */
+  readonly hostCount: number;
+}
+
 /**
- * Handles cells and sessions that need more resources than any host has. `policy` 'error' throws,
- * 'drop' and 'spread' remove such cells, and 'clip' shrinks their requests to the largest host.
- * Under 'error' and 'spread', a request is kept if `spreads` says that it can span several hosts.
+ * Whether a job can run over several hosts. With 'too-few-hosts' it must keep its number of hosts,
+ * and so cannot run even if one host is large enough.
+ */
+export type Spreading = 'possible' | 'impossible' | 'too-few-hosts';
+
+/** A request that the hosts cannot serve. */
+interface Misfit extends HostRequest {
+  /** the largest host of the request's partition; undefined if the partition has no host */
+  readonly largest: Shape | undefined;
+  readonly spreading: Spreading;
+}
+
+/** Finds the cells and sessions of one trace that do not fit, by their indexes in the trace. */
+interface MisfitFinder {
+  ofCell(session: number, cell: number): Misfit | undefined;
+  ofSession(session: number): Misfit | undefined;
+}
+
+/**
+ * Handles cells and sessions that need more than any host of their partition has. `policy`
+ * 'error' throws, 'drop' and 'spread' remove such cells, and 'clip' shrinks their requests to the
+ * largest host. Under 'error' and 'spread', a request is kept if it can span several hosts.
  *
  * A session is removed if all its cells are; an oversized session request is reduced to what the
  * remaining cells need. Reports the affected cells and GPU-hours in `notes`. Returns the same trace
  * if everything fits.
- * @throws NbosError trace-oversize under 'error'
+ * @throws NbosError trace-oversize under 'error', and under 'clip' for a partition without hosts
  */
 export function fitToHosts(
   trace: Trace,
   hosts: readonly HostType[],
   policy: OversizePolicy,
   notes: ImportNoteList,
-  spreads: (shape: Shape) => boolean = () => false,
+  spreadingOf: (request: HostRequest) => Spreading = () => 'impossible',
 ): Trace {
   const maySpread = policy === 'error' || policy === 'spread';
-  const capacities = hosts.map((h) =>
-    resourceVector(h.cpuMillis, h.memoryMb, Math.round(h.gpus * MILLIS), h.vramMb),
-  );
-  const fits = trace.shapes.map(
-    (shape) => capacities.some((host) => fitsIn(shape, host)) || (maySpread && spreads(shape)),
-  );
-  if (fits.every((fit) => fit)) return trace;
-  const largest = capacities.reduce((a, b) => (b.gpuMillis > a.gpuMillis ? b : a));
-  if (policy === 'error') throw refusal(trace, fits, largest);
-  const clipped = trace.shapes.map((shape, i) => (fits[i] ? shape : clip(shape, largest)));
-  return rebuild(trace, fits, clipped, policy === 'clip' ? 'clip' : 'drop', notes);
+  const judge = (request: HostRequest): Misfit | undefined => {
+    const capacities = hosts
+      .filter((type) => servesPartition(type, request.partition))
+      .map((h) => resourceVector(h.cpuMillis, h.memoryMb, Math.round(h.gpus * MILLIS), h.vramMb));
+    const fitsOne = capacities.some((host) => fitsIn(request.need, host));
+    if (fitsOne && request.hostCount === 1) return undefined;
+    const spreading = spreadingOf(request);
+    if (fitsOne ? spreading !== 'too-few-hosts' : maySpread && spreading === 'possible')
+      return undefined;
+    const [largest] = capacities.sort((a, b) => b.gpuMillis - a.gpuMillis);
+    return { ...request, largest, spreading };
+  };
+  const finder = misfitFinder(trace, judge);
+  const misfits = finder === undefined ? [] : misfitsOf(trace, finder);
+  if (misfits.length === 0) return trace;
+  const homeless = misfits.filter(({ misfit }) => misfit.largest === undefined);
+  if (homeless.length > 0 && (policy === 'error' || policy === 'clip'))
+    throw partitionRefusal(trace, homeless);
+  if (policy === 'error') throw refusal(trace, misfits);
+  return rebuild(trace, finder!, policy === 'clip' ? 'clip' : 'drop', notes);
 }
 
-function clip(shape: Shape, host: Shape): Shape {
+/** Calls `judge` once for each distinct request. Undefined if the shapes alone show that all fit. */
+function misfitFinder(
+  trace: Trace,
+  judge: (request: HostRequest) => Misfit | undefined,
+): MisfitFinder | undefined {
+  const { sessions, cells, shapes } = trace;
+  const usual = shapes.map((need) => judge({ need, partition: undefined, hostCount: 1 }));
+  if (!sessions.partition && !cells.hostCount && !usual.some(Boolean)) return undefined;
+  const others = new Map<string, Misfit | undefined>();
+  const find = (session: number, shape: number, hostCount = 1): Misfit | undefined => {
+    const partition = partitionOf(trace, session);
+    if (partition === undefined && hostCount === 1) return usual[shape];
+    const key = `${shape} ${hostCount} ${partition ?? ''}`;
+    if (!others.has(key)) others.set(key, judge({ need: shapes[shape]!, partition, hostCount }));
+    return others.get(key);
+  };
+  return {
+    ofCell: (s, c) => find(s, cells.shape[c]!, cells.hostCount?.[c]),
+    ofSession(s) {
+      // A session that asks for no more than one of its cells may spread as that cell does.
+      const from = sessions.firstCell[s]!;
+      const like = cells.shape
+        .subarray(from, sessions.firstCell[s + 1])
+        .indexOf(sessions.shape[s]!);
+      return find(s, sessions.shape[s]!, like === -1 ? 1 : cells.hostCount?.[from + like]);
+    },
+  };
+}
+
+/** A cell that does not fit or, without `cell`, a session whose own request does not. */
+interface FoundMisfit {
+  readonly misfit: Misfit;
+  readonly session: number;
+  readonly cell?: number;
+}
+
+/** The cells that do not fit or, if all cells fit, the sessions that do not. */
+function misfitsOf({ sessions }: Trace, finder: MisfitFinder): FoundMisfit[] {
+  const ofCells: FoundMisfit[] = [];
+  const ofSessions: FoundMisfit[] = [];
+  for (let session = 0; session < sessions.count; session++) {
+    for (let cell = sessions.firstCell[session]!; cell < sessions.firstCell[session + 1]!; cell++) {
+      const misfit = finder.ofCell(session, cell);
+      if (misfit !== undefined) ofCells.push({ misfit, session, cell });
+    }
+    const misfit = ofCells.length === 0 ? finder.ofSession(session) : undefined;
+    if (misfit !== undefined) ofSessions.push({ misfit, session });
+  }
+  return ofCells.length > 0 ? ofCells : ofSessions;
+}
+
+function clip({ need: shape, largest }: Misfit): Shape {
+  const host = largest!;
   return resourceVector(
     Math.min(shape.cpuMillis, host.cpuMillis),
     Math.min(shape.memoryMb, host.memoryMb),
@@ -61,41 +151,56 @@ const SPREADING =
   'A kernel stays on one host. Policies with a container for each cell, such as batch-fcfs, ' +
   'spread a job over several if --hosts are enough. ';
 
-function refusal(trace: Trace, fits: readonly boolean[], largest: Shape): NbosError {
-  const { sessions, cells, shapes } = trace;
-  let count = 0;
-  let place = '';
+/** The share of the trace's GPU-hours that these cells have. */
+function shareText(trace: Trace, found: readonly FoundMisfit[]): string {
   let work = 0;
-  let hasMoreGpus = false;
-  for (let s = 0; s < sessions.count; s++) {
-    for (let c = sessions.firstCell[s]!; c < sessions.firstCell[s + 1]!; c++) {
-      const shape = cells.shape[c]!;
-      if (fits[shape]) continue;
-      work += shapes[shape]!.gpuMillis * cells.durationMs[c]!;
-      if (count++ > 0) continue;
-      hasMoreGpus = shapes[shape]!.gpuMillis > largest.gpuMillis;
-      const name = `cell ${c - sessions.firstCell[s]!} of session "${sessions.ids[s]!}"`;
-      place = `${name} needs ${describe(shapes[shape]!)}`;
-    }
-  }
-  if (count === 0) {
-    const s = sessions.shape.findIndex((shape) => !fits[shape]);
-    place = `session "${sessions.ids[s]!}" claims ${describe(shapes[sessions.shape[s]!]!)}`;
-  }
+  for (const { misfit, cell } of found)
+    if (cell !== undefined) work += misfit.need.gpuMillis * trace.cells.durationMs[cell]!;
+  return `${percentText(work / Math.max(1, totalCellGpuMillisMs(trace)))} of the GPU-hours`;
+}
+
+function partitionRefusal(trace: Trace, found: readonly FoundMisfit[]): NbosError {
+  const names = [...new Set(found.map(({ misfit }) => misfit.partition!))];
+  const example = JSON.stringify({ name: 'a', gpus: 8, maxHosts: 4, partitions: [names[0]] });
   return new NbosError(
     'trace-oversize',
-    `${trace.name}: ${place}; the largest host has ${describe(largest)}` +
-      (count > 1
-        ? ` (${count} such cells, ${percentText(work / Math.max(1, totalCellGpuMillisMs(trace)))} of the GPU-hours)`
-        : ''),
+    `${trace.name}: no host type names the ${names.length > 1 ? 'partitions' : 'partition'} ${names.join(', ')} ` +
+      `(${pluralize(found.length, 'job')}, ${shareText(trace, found)})`,
+    `List your servers in --config, as in {"hostTypes": [${example}]}, or leave these jobs out with --oversize spread.`,
+  );
+}
+
+function refusal(trace: Trace, found: readonly FoundMisfit[]): NbosError {
+  const { misfit, session, cell } = found[0]!;
+  const { need, partition, hostCount, spreading } = misfit;
+  const { sessions } = trace;
+  const name = `session "${sessions.ids[session]!}"`;
+  const place =
+    cell === undefined
+      ? `${name} claims ${describe(need)}`
+      : `cell ${cell - sessions.firstCell[session]!} of ${name} needs ${describe(need)}`;
+  const others =
+    cell !== undefined && found.length > 1
+      ? ` (${found.length} such cells, ${shareText(trace, found)})`
+      : '';
+  const ofPartition = partition === undefined ? '' : ` of the partition ${partition}`;
+  if (spreading === 'too-few-hosts')
+    return new NbosError(
+      'trace-oversize',
+      `${trace.name}: ${place} on ${hostCount} hosts; too few hosts${ofPartition} are large enough for a part of it${others}`,
+      'Raise --hosts or the maxHosts of hostTypes, or add --oversize drop or --oversize clip.',
+    );
+  const hasMoreGpus = cell !== undefined && need.gpuMillis > misfit.largest!.gpuMillis;
+  return new NbosError(
+    'trace-oversize',
+    `${trace.name}: ${place}; the largest host${ofPartition} has ${describe(misfit.largest!)}${others}`,
     `${hasMoreGpus ? SPREADING : ''}Use larger hosts, --oversize drop or --oversize clip.`,
   );
 }
 
 function rebuild(
   trace: Trace,
-  fits: readonly boolean[],
-  clipped: readonly Shape[],
+  finder: MisfitFinder,
   policy: 'drop' | 'clip',
   notes: ImportNoteList,
 ): Trace {
@@ -108,34 +213,41 @@ function rebuild(
   for (let s = 0; s < sessions.count; s++) {
     const from = sessions.firstCell[s]!;
     const to = sessions.firstCell[s + 1]!;
-    const kept: number[] = [];
+    const kept: CellInput[] = [];
     for (let c = from; c < to; c++) {
-      const shape = cells.shape[c]!;
-      if (policy === 'clip' || fits[shape]) kept.push(c);
-      if (fits[shape]) continue;
+      const cell = cellInputOf(trace, c, builder.sessionCount);
+      const misfit = finder.ofCell(s, c);
+      if (misfit === undefined) {
+        kept.push(cell);
+        continue;
+      }
       if (count++ === 0) first = `cell ${c - from} of session "${sessions.ids[s]!}"`;
-      const after = policy === 'clip' ? clipped[shape]!.gpuMillis : 0;
-      lost += (shapes[shape]!.gpuMillis - after) * cells.durationMs[c]!;
+      const shape = policy === 'clip' ? clip(misfit) : undefined;
+      if (shape !== undefined) kept.push({ ...cell, shape, hostCount: 1 });
+      lost += (misfit.need.gpuMillis - (shape?.gpuMillis ?? 0)) * cells.durationMs[c]!;
     }
-    const own = sessions.shape[s]!;
-    const emptied = kept.length === 0 && (to > from || !fits[own]);
-    if (policy === 'drop' && emptied) {
+    const misfit = finder.ofSession(s);
+    const emptied = kept.length === 0 && (to > from || misfit !== undefined);
+    if (emptied && (policy === 'drop' || misfit?.largest === undefined)) {
       goneSessions++;
       continue;
     }
     // Keep the session's resource request if it fits a host; otherwise let the builder derive the
     // request from the remaining cells.
-    const shape = fits[own] || kept.length === 0 ? clipped[own] : undefined;
-    copySession(trace, builder, { s, kept, clipped, shape });
+    const own = shapes[sessions.shape[s]!]!;
+    const shape = misfit === undefined ? own : kept.length === 0 ? clip(misfit) : undefined;
+    builder.addSession({ ...sessionInputOf(trace, s), ...(shape && { shape }) });
+    for (const cell of kept) builder.addCell(cell);
   }
   const done = policy === 'clip' ? 'clipped' : 'dropped';
+  const anyHost = sessions.partition === undefined ? 'any host' : 'any host of their partition';
   if (count > 0)
-    notes.add(`oversize-${done}`, 'cells that need more than any host has', first, count);
+    notes.add(`oversize-${done}`, `cells that need more than ${anyHost} has`, first, count);
   notes.concerns(`oversize-${done}`, done, lost);
   if (goneSessions > 0)
     notes.add(
       'oversize-sessions-dropped',
-      'dropped: sessions all of whose cells need more than any host has',
+      `dropped: sessions all of whose cells need more than ${anyHost} has`,
       first,
       goneSessions,
     );
@@ -143,27 +255,4 @@ function rebuild(
   const fitted = builder.build({ name, source, licence, endMs, originMs });
   notes.weigh(fitted);
   return fitted;
-}
-
-interface Copy {
-  readonly s: number;
-  readonly kept: readonly number[];
-  readonly clipped: readonly Shape[];
-  readonly shape: Shape | undefined;
-}
-
-function copySession(trace: Trace, builder: TraceBuilder, { s, kept, clipped, shape }: Copy): void {
-  const { sessions, cells } = trace;
-  const session = builder.addSession({
-    id: sessions.ids[s]!,
-    startMs: sessions.startMs[s]!,
-    endMs: sessions.endMs[s]!,
-    gpuType: trace.gpuTypes[sessions.gpuType[s]!]!,
-    user: trace.users[sessions.user[s]!]!,
-    gpuMemoryMb: sessions.gpuMemoryMb?.[s],
-    recordedJob: sessions.recordedJobs?.[s],
-    ...(shape ? { shape } : {}),
-  });
-  for (const c of kept)
-    builder.addCell({ ...cellInputOf(trace, c, session), shape: clipped[cells.shape[c]!]! });
 }

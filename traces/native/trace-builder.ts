@@ -26,6 +26,7 @@ export interface SessionInput {
   readonly user?: string;
   /** the most memory that the session uses on one GPU, in whole MB */
   readonly gpuMemoryMb?: number | undefined;
+  readonly partition?: string | undefined;
   readonly recordedJob?: RecordedJob | null | undefined;
 }
 
@@ -52,6 +53,12 @@ export interface CellInput {
   readonly priority?: number | undefined;
   /** time from the cell's submission to its deadline */
   readonly dueInMs?: number | undefined;
+  /** the number of hosts on which the job ran in its log; default 1 */
+  readonly hostCount?: number | undefined;
+  /** the run time that the scheduler expects; default `durationMs` */
+  readonly estimateMs?: number | undefined;
+  /** how long the job waited in its log */
+  readonly recordedWaitMs?: number | undefined;
 }
 
 /**
@@ -71,6 +78,10 @@ export interface JobColumns {
   /** each job's priority; empty if the jobs have no priorities */
   readonly priority?: readonly number[];
   readonly dueInMs?: readonly number[];
+  readonly partition?: readonly string[];
+  readonly hostCount?: readonly number[];
+  readonly estimateMs?: readonly number[];
+  readonly recordedWaitMs?: readonly number[];
   readonly gpuMemoryMb?: readonly (number | undefined)[];
   readonly utilizationPct?: readonly (number | undefined)[];
 }
@@ -117,6 +128,7 @@ export class TraceBuilder {
   readonly #gpuType = growableUint16();
   readonly #user = growableUint32();
   readonly #gpuMemory = new LazyOptionalColumn<number>(UNKNOWN_MB);
+  readonly #partition = new LazyOptionalColumn<string>('');
   readonly #recordedJobs = new LazyOptionalColumn<RecordedJob | null>(null);
 
   readonly #session = growableUint32();
@@ -132,6 +144,9 @@ export class TraceBuilder {
   readonly #jobs = new LazyOptionalColumn<string>('');
   readonly #priority = new LazyOptionalColumn<number>(0);
   readonly #dueIn = new LazyOptionalColumn<number>(-1);
+  readonly #hostCount = new LazyOptionalColumn<number>(1);
+  readonly #estimate = new LazyOptionalColumn<number>(-1);
+  readonly #recordedWait = new LazyOptionalColumn<number>(-1);
 
   readonly #shapes = new ResourceInterner();
   readonly #gpuTypes = new NameInterner('GPU types', MAX_SHORT);
@@ -164,6 +179,7 @@ export class TraceBuilder {
     this.#gpuType.push(this.#gpuTypes.numberOf(s.gpuType ?? ''));
     this.#user.push(this.#users.numberOf(s.user ?? ''));
     this.#gpuMemory.set(handle, s.gpuMemoryMb);
+    this.#partition.set(handle, s.partition);
     this.#recordedJobs.set(handle, s.recordedJob);
     return handle;
   }
@@ -210,6 +226,9 @@ export class TraceBuilder {
     this.#jobs.set(cell, c.job);
     this.#priority.set(cell, c.priority);
     this.#dueIn.set(cell, c.dueInMs);
+    this.#hostCount.set(cell, c.hostCount);
+    this.#estimate.set(cell, c.estimateMs);
+    this.#recordedWait.set(cell, c.recordedWaitMs);
   }
 
   /**
@@ -221,6 +240,10 @@ export class TraceBuilder {
     for (const [job, value] of jobs.priority?.entries() ?? []) this.#priority.set(job, value);
     for (const [job, value] of jobs.dueInMs?.entries() ?? []) this.#dueIn.set(job, value);
     for (const [job, mb] of jobs.gpuMemoryMb?.entries() ?? []) this.#gpuMemory.set(job, mb);
+    for (const [job, name] of jobs.partition?.entries() ?? []) this.#partition.set(job, name);
+    for (const [job, hosts] of jobs.hostCount?.entries() ?? []) this.#hostCount.set(job, hosts);
+    for (const [job, ms] of jobs.estimateMs?.entries() ?? []) this.#estimate.set(job, ms);
+    for (const [job, ms] of jobs.recordedWaitMs?.entries() ?? []) this.#recordedWait.set(job, ms);
     assert(this.#ids.length === 0, 'jobs are added to a builder that has sessions');
     const own = new Uint32Array(count);
     const ends = new Float64Array(count);
@@ -282,6 +305,7 @@ export class TraceBuilder {
       user: this.#user.take(order),
       firstCell,
       gpuMemoryMb: this.#gpuMemory.take(this.#ids.length, order),
+      partition: this.#partition.take(this.#ids.length, order),
       ...(recordedJobs && { recordedJobs }),
     };
     const count = this.#submit.length;
@@ -301,6 +325,9 @@ export class TraceBuilder {
       jobs: this.#jobs.take(count, cellOrder),
       priority: this.#priority.take(count, cellOrder),
       dueInMs: this.#dueIn.take(count, cellOrder),
+      hostCount: this.#hostCount.take(count, cellOrder),
+      estimateMs: this.#estimate.take(count, cellOrder),
+      recordedWaitMs: this.#recordedWait.take(count, cellOrder),
     };
     const shiftMs = meta.rebase ? rebase(sessions, cells) : 0;
     const originMs = (meta.originMs ?? 0) + shiftMs;

@@ -1,6 +1,6 @@
 import { equalVectors, maxOf, type ResourceVector } from '../../core/state/resources.ts';
 import type { Trace } from './trace.ts';
-import type { CellInput, TraceBuilder } from './trace-builder.ts';
+import type { CellInput, SessionInput, TraceBuilder } from './trace-builder.ts';
 
 export interface SessionTimes {
   readonly startMs?: number;
@@ -28,6 +28,20 @@ export interface SessionChange extends SessionTimes {
   readonly keepShape?: boolean;
 }
 
+/** Returns session `s` of a trace, without its shape, as an argument for `TraceBuilder.addSession`. */
+export function sessionInputOf({ sessions, gpuTypes, users }: Trace, s: number): SessionInput {
+  return {
+    id: sessions.ids[s]!,
+    startMs: sessions.startMs[s]!,
+    endMs: sessions.endMs[s]!,
+    gpuType: gpuTypes[sessions.gpuType[s]!]!,
+    user: users[sessions.user[s]!]!,
+    gpuMemoryMb: sessions.gpuMemoryMb?.[s],
+    partition: sessions.partition?.[s],
+    recordedJob: sessions.recordedJobs?.[s],
+  };
+}
+
 /** Returns cell `c` of a trace as an argument for `TraceBuilder.addCell`, assigned to `session`. */
 export function cellInputOf(
   trace: Trace,
@@ -49,6 +63,9 @@ export function cellInputOf(
     job: cells.jobs?.[c] ?? '',
     priority: cells.priority?.[c],
     dueInMs: cells.dueInMs?.[c],
+    hostCount: cells.hostCount?.[c],
+    estimateMs: cells.estimateMs?.[c],
+    recordedWaitMs: cells.recordedWaitMs?.[c],
   };
 }
 
@@ -68,13 +85,11 @@ export class TraceCopy {
     const all = from === sessions.firstCell[s] && to === sessions.firstCell[s + 1];
     const shape = shapes[sessions.shape[s]!]!;
     const session = this.#builder.addSession({
+      ...sessionInputOf(this.#trace, s),
       id: change.id ?? sessions.ids[s]!,
       startMs: change.startMs ?? sessions.startMs[s]!,
       endMs: change.endMs ?? sessions.endMs[s]!,
-      gpuType: this.#trace.gpuTypes[sessions.gpuType[s]!]!,
       user: change.user ?? this.#trace.users[sessions.user[s]!]!,
-      gpuMemoryMb: sessions.gpuMemoryMb?.[s],
-      recordedJob: sessions.recordedJobs?.[s],
       ...((change.keepShape ?? all) ? { shape } : {}),
     });
     for (let c = from; c < to; c++) {

@@ -131,8 +131,10 @@ export function scaleGaps(trace: Trace, factor: number): Trace {
 export function scaleArrivals(trace: Trace, rate: number): Trace {
   requirePositive('arrival rate', rate);
   if (rate === 1) return trace;
-  const { sessions, cells } = trace;
-  const copy = new TraceCopy(trace, new TraceBuilder());
+  const { sessions } = trace;
+  // The log's waits are those of another load.
+  const cells = { ...trace.cells, recordedWaitMs: undefined };
+  const copy = new TraceCopy({ ...trace, cells }, new TraceBuilder());
   for (let s = 0; s < sessions.count; s++) {
     const startMs = Math.round(sessions.startMs[s]! / rate);
     const shiftMs = startMs - sessions.startMs[s]!;

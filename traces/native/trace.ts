@@ -57,6 +57,8 @@ export interface SessionColumns {
    * `vramMb`, it is what the session really takes. Undefined if it is unknown for every session.
    */
   readonly gpuMemoryMb?: readonly number[] | undefined;
+  /** the partition to which each session is confined, or '' for none; undefined if none has one */
+  readonly partition?: readonly string[] | undefined;
   /**
    * For a job of `nbos run`, how its site queued it; null for any other session. Only a workload
    * that is read from a journal has this, and no such workload is stored.
@@ -85,6 +87,20 @@ export interface CellColumns {
    * array is undefined if no cell has a deadline.
    */
   readonly dueInMs?: readonly number[] | undefined;
+  /** the number of hosts on which each job ran in its log; undefined if no job had several */
+  readonly hostCount?: readonly number[] | undefined;
+  /**
+   * The run time that the scheduler expects of each cell, or -1 for its true run time. Undefined if
+   * no cell has an estimate.
+   */
+  readonly estimateMs?: readonly number[] | undefined;
+  /** how long each job waited in its log, or -1 if that is unknown; undefined if it is for all */
+  readonly recordedWaitMs?: readonly number[] | undefined;
+}
+
+/** The partition to which session `s` is confined, if any. */
+export function partitionOf({ sessions }: Trace, s: number): string | undefined {
+  return sessions.partition?.[s] || undefined;
 }
 
 /** Each cell's job name: from `cells.jobs`, or the session id if no session has several cells. */

@@ -19,11 +19,13 @@ import {
   GPU_MEMORY_COLUMN,
   HEADER_FILE,
   JOB_COLUMN,
+  JOB_LOG_COLUMNS,
   NATIVE_CELL_COLUMNS,
   NATIVE_FORMAT,
   NATIVE_SESSION_COLUMNS,
   NATIVE_VERSION,
   type NativeHeader,
+  PARTITION_COLUMN,
   PRIORITY_COLUMN,
   SESSIONS_FILE,
 } from './header.ts';
@@ -33,6 +35,8 @@ import { type ImportNote, type Trace, UNKNOWN_MB } from './trace.ts';
 
 const MILLIS_PER_GPU = 1_000;
 const NO_UTILIZATION = 255;
+/** The import's notes that explain why simulated waits may differ from the log's. */
+const LASTING_NOTES = ['eligible-missing', 'partitions-ignored'];
 
 /** Options of `writeNativeTrace`, which saves a trace as a folder. */
 export interface NativeWriteOptions {
@@ -40,7 +44,7 @@ export interface NativeWriteOptions {
   readonly seed?: number | undefined;
   /** overwrite an existing trace in the folder */
   readonly replace?: boolean;
-  /** the import's notes; without `site`, only those that state a share of the GPU-hours are saved */
+  /** the import's notes; without `site`, only LASTING_NOTES and those with a share of the GPU-hours are saved */
   readonly notes?: readonly ImportNote[];
   readonly site?: RecordedSite | undefined;
 }
@@ -60,24 +64,32 @@ export function writeNativeTrace(
   const folder = temporaryName(target);
   try {
     makeFolder(folder);
-    const hasGpuMemory = trace.sessions.gpuMemoryMb !== undefined;
+    const { gpuMemoryMb, partition } = trace.sessions;
+    const ofSessions = [gpuMemoryMb && GPU_MEMORY_COLUMN, partition && PARTITION_COLUMN];
     const [sessions, inSessions] = writeTable(
       folder,
       SESSIONS_FILE,
-      [...NATIVE_SESSION_COLUMNS, ...(hasGpuMemory ? [GPU_MEMORY_COLUMN] : [])],
+      [...NATIVE_SESSION_COLUMNS, ...ofSessions.filter((name) => name !== undefined)],
       (csv) => writeSessions(trace, csv),
     );
     const { jobs, priority, dueInMs } = trace.cells;
     const rare = [jobs && JOB_COLUMN, priority && PRIORITY_COLUMN, dueInMs && DEADLINE_COLUMN];
-    const cellColumns = [...NATIVE_CELL_COLUMNS, ...rare.filter((name) => name !== undefined)];
-    const notes = options.notes?.filter(({ share }) => options.site || share !== undefined) ?? [];
+    const cellColumns = [
+      ...NATIVE_CELL_COLUMNS,
+      ...rare.filter((name) => name !== undefined),
+      ...jobLogColumnsOf(trace).map(({ name }) => name),
+    ];
+    const notes =
+      options.notes?.filter(
+        ({ share, code }) => options.site || share !== undefined || LASTING_NOTES.includes(code),
+      ) ?? [];
     const [cells, inCells] = writeTable(folder, CELLS_FILE, cellColumns, (csv) =>
       writeCells(trace, csv),
     );
     writeColumns(trace, join(folder, COLUMNS_FILE));
     const header: NativeHeader = {
       format: NATIVE_FORMAT,
-      version: hasGpuMemory ? NATIVE_VERSION : 1,
+      version: lowestVersionFor(trace),
       name: trace.name,
       source: trace.source,
       licence: trace.licence,
@@ -98,6 +110,20 @@ export function writeNativeTrace(
     rmSync(folder, { recursive: true, force: true });
     throw unwritableError(path, error);
   }
+}
+
+function lowestVersionFor(trace: Trace): number {
+  const { partition, gpuMemoryMb } = trace.sessions;
+  if (partition !== undefined || jobLogColumnsOf(trace).length > 0) return NATIVE_VERSION;
+  return gpuMemoryMb === undefined ? 1 : 2;
+}
+
+/** Those of JOB_LOG_COLUMNS that the trace has. */
+function jobLogColumnsOf({ cells }: Trace): { name: string; values: readonly number[] }[] {
+  return Object.entries(JOB_LOG_COLUMNS).flatMap(([member, name]) => {
+    const values = cells[member as keyof typeof JOB_LOG_COLUMNS];
+    return values === undefined ? [] : { name, values };
+  });
 }
 
 function refuseOccupied(path: string, target: string, replace: boolean): void {
@@ -183,12 +209,14 @@ function writeSessions({ sessions, shapes, gpuTypes, users }: Trace, csv: CsvWri
     ];
     const mb = sessions.gpuMemoryMb?.[s];
     if (mb !== undefined) row.push(mb === UNKNOWN_MB ? '' : mb);
+    if (sessions.partition !== undefined) row.push(sessions.partition[s]!);
     csv.row(row);
   }
 }
 
 function writeCells(trace: Trace, csv: CsvWriter): void {
   const { sessions, cells, shapes, models, datasets } = trace;
+  const ofJobLog = jobLogColumnsOf(trace);
   const owner = new Uint32Array(cells.count);
   for (let s = 0; s < sessions.count; s++)
     owner.fill(s, sessions.firstCell[s]!, sessions.firstCell[s + 1]!);
@@ -214,6 +242,7 @@ function writeCells(trace: Trace, csv: CsvWriter): void {
     if (cells.jobs !== undefined) row.push(cells.jobs[c]!);
     if (cells.priority !== undefined) row.push(cells.priority[c]!);
     if (cells.dueInMs !== undefined) row.push(cells.dueInMs[c] === -1 ? '' : cells.dueInMs[c]!);
+    for (const { values } of ofJobLog) row.push(values[c] === -1 ? '' : values[c]!);
     csv.row(row);
   }
 }

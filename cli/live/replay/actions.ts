@@ -235,6 +235,12 @@ export function adminClientFromFlags(given: ParsedArguments): AdminClient {
 
 async function loadedTrace(given: ParsedArguments, gpus: number): Promise<Trace> {
   const path = requireString(given, 'trace');
+  if (isFlagSet(given, 'partitions') || getString(given, 'estimates') === 'limits')
+    throw new NbosError(
+      'usage',
+      '--partitions and --estimates limits apply only to simulations',
+      'Leave them out, or use nbos simulate.',
+    );
   // Pass the host size to the trace importer only if --oversize says how to handle sessions that
   // are too large for a host. Otherwise such sessions are rejected later, after --window and
   // --most-sessions have had the chance to exclude them.

@@ -63,6 +63,9 @@ export async function convertJobTimesToMs(
   const isSerial = submit.isOpen && common === undefined && areSpreadsheetDates(figures);
   const reading = await readingOf(context, table, figures, common, isSerial);
   scale(jobs, reading, isSerial ? SERIAL_1970 : 0);
+  const waitUnitMs = format.wait === undefined ? reading.submitMs : 1;
+  for (const [job, wait] of jobs.waited.entries())
+    if (wait !== -1) jobs.waited[job] = Math.round(wait * waitUnitMs);
   const columns = duration === undefined ? [submit] : [submit, duration];
   const readings = columns
     .filter(({ isOpen }) => !isOpen || told === undefined)

@@ -3,7 +3,7 @@ import type { NameInterner } from '../../native/interning.ts';
 import type { TableRow } from '../../tables/table-row.ts';
 import { MAX_GPUS } from '../gpu-and-time-fields.ts';
 import { type ColumnWithUnit, JOB_FIELDS, type JobField } from './columns.ts';
-import { rowTresGpus, type TresContext, tresAmount } from './slurm.ts';
+import { parseNodeCount, rowTresGpus, type TresContext, tresAmount } from './slurm.ts';
 import { isMissing } from './time-column-parser.ts';
 
 const MAX_AMOUNT = 1e12;
@@ -29,7 +29,7 @@ export class RequestedColumns {
   }
 }
 
-/** Reads a job's GPUs, cores or memory from one column, or as the product of several columns. */
+/** Reads a job's GPUs, nodes, cores or memory from one column, or as the product of several columns. */
 export class JobAmountReader {
   readonly #factors: readonly { readonly c: number; readonly scale: number }[];
   readonly #mayLack: boolean;
@@ -83,7 +83,8 @@ export class JobAmountReader {
 
   #fromTres(row: TableRow, c: number): number | undefined {
     const field = this.#field;
-    if (field === 'cpus' || field === 'memory') return tresAmount(row.text(c), field);
+    if (field === 'cpus' || field === 'memory' || field === 'nodes')
+      return tresAmount(row.text(c), field);
     return rowTresGpus(row, [c], this.#tres).gpus;
   }
 
@@ -92,6 +93,7 @@ export class JobAmountReader {
    * Kubernetes does (`500m` of cores, `16Gi` or `16G` of memory). NaN for anything else.
    */
   #withSuffix(text: string): number {
+    if (this.#field === 'nodes') return parseNodeCount(text);
     if (this.#field === 'gpu_load')
       // A percentage has no thousands, so its comma is a decimal one.
       return text.endsWith('%')

@@ -1,3 +1,4 @@
+import { NbosError } from '../../../core/errors.ts';
 import { hashFourIntegers } from '../../../core/hash.ts';
 import { TraceBuilder } from '../../native/trace-builder.ts';
 import type { ImportOptions } from '../import-options.ts';
@@ -72,6 +73,12 @@ function addAlone(builder: TraceBuilder, jobs: JobRows, offsetOf: Offset): void 
     model: models.column(),
     priority: jobs.priority,
     dueInMs: jobs.dueIn,
+    partition: Array.from({ length: jobs.partitions.of.length }, (_, job) =>
+      jobs.partitions.name(job),
+    ),
+    hostCount: jobs.hostCount,
+    estimateMs: jobs.estimateMs,
+    recordedWaitMs: jobs.waited,
     gpuMemoryMb: jobs.gpuMemoryMb,
     utilizationPct: jobs.utilizationPct,
   });
@@ -89,23 +96,30 @@ function addJoined(
   const isNamed = names.of.length > 0;
   const open = new Map<
     string,
-    { session: number; offset: number; endMs: number; peakMb?: number }
+    { session: number; offset: number; endMs: number; partition: string; peakMb?: number }
   >();
   for (const job of orderOf(jobs, isNamed)) {
     const name = isNamed ? names.name(job) : '';
     const submitMs = submit.data[job]!;
     const durationMs = duration.data[job]!;
+    const partition = jobs.partitions.name(job);
     let last = open.get(name);
     if (last === undefined || (rule === 'gaps' && submitMs < last.endMs)) {
       const offset = offsetOf(builder.sessionCount);
       const startMs = submitMs + offset - startPadMs;
       const ordinal = `s${String(builder.sessionCount + 1).padStart(5, '0')}`;
       const id = rule === 'gaps' ? ordinal : name || ordinal;
-      const who = { user: users.name(job), gpuType: gpuTypes.name(job) };
+      const who = { user: users.name(job), gpuType: gpuTypes.name(job), partition };
       const session = builder.addSession({ id, startMs, endMs: startMs, ...who });
-      last = { session, offset, endMs: 0 };
+      last = { session, offset, endMs: 0, partition };
       open.set(name, last);
     }
+    if (partition !== last.partition)
+      throw new NbosError(
+        'usage',
+        `--partitions: the jobs of "${name}" are joined into one session, but ran in the partitions ${last.partition} and ${partition}`,
+        'Add --sessions jobs, or leave out --partitions.',
+      );
     last.endMs = Math.max(last.endMs, submitMs + durationMs);
     builder.setSessionEnd(last.session, last.endMs + last.offset + endPadMs);
     const mb = jobs.gpuMemoryMb[job];
@@ -122,6 +136,9 @@ function addJoined(
       job: ids[job] ?? '',
       priority: jobs.priority[job],
       dueInMs: jobs.dueIn[job],
+      hostCount: jobs.hostCount[job],
+      estimateMs: jobs.estimateMs[job],
+      recordedWaitMs: jobs.waited[job],
       utilizationPct: jobs.utilizationPct[job],
     });
   }

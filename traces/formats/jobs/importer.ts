@@ -137,6 +137,11 @@ export async function importJobs(
       'eligible-missing',
       'the log has no column Eligible, so jobs that waited for another job or a start time arrive too early, and wait too long',
     );
+  if (found.partition !== undefined && !options.partitions && table.partitionCount > 1)
+    notes.assume(
+      'partitions-ignored',
+      `the log has ${table.partitionCount} partitions, but any job may run on any host (--partitions keeps it in its own)`,
+    );
   if (format.assumed !== undefined) notes.assume('format-assumed', format.assumed);
   if (found.end !== undefined && found.start === undefined && found.duration === undefined)
     notes.assume(

@@ -55,12 +55,20 @@ export class JobRows {
   readonly sessions = new InternedTextColumn('sessions', 0xffffffff);
   readonly gpuTypes = new InternedTextColumn('GPU types', 0xffff);
   readonly models = new InternedTextColumn('models', 0xffff);
+  /** each job's partition; empty without --partitions */
+  readonly partitions = new InternedTextColumn('partitions', 0xffff);
   readonly shapes = new ResourceInterner();
   readonly shape = growableUint32();
   /** each job's priority; empty if the table has no priority column */
   readonly priority: number[] = [];
   /** each job's time from submission to deadline, in the unit of `submit`; -1 for no deadline */
   readonly dueIn: number[] = [];
+  /** each job's number of hosts; empty if the table has no such column */
+  readonly hostCount: number[] = [];
+  /** each job's time limit; empty without --estimates limits */
+  readonly estimateMs: number[] = [];
+  /** each job's wait, or -1 if it is unknown: in the unit of `submit`, or in ms from a wait column */
+  readonly waited: number[] = [];
   /** each job's measured GPU memory and utilisation; empty if the table has no such column */
   readonly gpuMemoryMb: (number | undefined)[] = [];
   readonly utilizationPct: (number | undefined)[] = [];

@@ -34,8 +34,8 @@ export interface JobFormat {
    * first one in the file is the job's arrival.
    */
   readonly eligible?: readonly string[];
-  /** the column of a job's time limit in seconds, which stands in for an unknown run time */
-  readonly timeLimit?: string;
+  /** the column of a job's wait in seconds, for a format that is read without start times */
+  readonly wait?: string;
   /** true if a job id may appear in several rows, one for each attempt of a requeued job */
   readonly mayRepeat?: boolean;
   /** creates a reader for a job's GPU count, for formats that spread it over several columns */
@@ -85,7 +85,10 @@ export const JOB_FORMATS = {
       duration: 'duration:s',
       gpus: 'gpu_num',
       cpus: 'cpu_num',
+      nodes: 'node_num',
+      partition: 'vc',
     },
+    wait: 'queue',
     telling: ['vc', 'node_num'],
   },
   acme: {
@@ -99,6 +102,7 @@ export const JOB_FORMATS = {
       end: 'end_time',
       gpus: 'gpu_num',
       cpus: 'cpu_num',
+      nodes: 'node_num',
     },
     telling: ['node_num', 'type', 'gpu_time'],
     mayLack: true,
@@ -209,6 +213,7 @@ export const JOB_FORMATS = {
       duration: 'duration:s',
       gpus: 'num_gpus',
       user: 'cluster',
+      partition: 'cluster',
     },
     telling: ['cluster'],
   },
@@ -223,6 +228,9 @@ export const JOB_FORMATS = {
       duration: ['ElapsedRaw:s', 'Elapsed'],
       gpus: SACCT_GPU_COLUMNS.map((name) => `${name}:tres`),
       cpus: ['AllocCPUS', 'NCPUS', 'ReqCPUS'],
+      nodes: ['NNodes', 'AllocNodes', 'AllocTRES:tres'],
+      partition: 'Partition',
+      time_limit: ['TimelimitRaw:min', 'Timelimit'],
       priority: 'Priority',
     },
     mayLack: true,
@@ -241,6 +249,9 @@ export const JOB_FORMATS = {
       end: ['time.end:s', 'time.end.number:s'],
       duration: 'time.elapsed:s',
       gpus: 'tres.allocated:tres',
+      nodes: 'tres.allocated:tres',
+      partition: 'partition',
+      time_limit: ['time.limit.number:min', 'time.limit:min'],
       priority: ['priority.number', 'priority'],
     },
     eligible: ['time.eligible:s', 'time.eligible.number:s'],
@@ -256,6 +267,9 @@ export const JOB_FORMATS = {
       start: 'time_start',
       end: 'time_end',
       gpus: 'tres_alloc:tres',
+      nodes: ['nodes_alloc', 'tres_alloc:tres'],
+      partition: 'partition',
+      time_limit: 'timelimit:min',
       priority: 'priority',
     },
     eligible: ['time_eligible'],
@@ -273,9 +287,11 @@ export const JOB_FORMATS = {
       submit: 'submit:s',
       duration: 'run:s',
       gpus: 'processors',
+      partition: 'partition',
+      time_limit: 'requested_time:s',
     },
     gpusOf: swfProcessors,
-    timeLimit: 'requested_time',
+    wait: 'wait',
     mayLack: true,
     bare: {
       row: /^\s*(-?[\d.]+[\s,;|]+){17}-?[\d.]+\s*$/,

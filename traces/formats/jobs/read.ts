@@ -15,6 +15,7 @@ import type { JobFormat } from './known-formats.ts';
 import { OpenEndedJobs } from './open-ended-jobs.ts';
 import { SlurmGpuUsageCollector } from './slurm-usage.ts';
 import { isMissing, TimeColumnParser } from './time-column-parser.ts';
+import { TimeLimitReader } from './time-limits.ts';
 import { inferTimestampUnitMs } from './time-unit-guesses.ts';
 import { hasTotalLabel, TotalsRowDetector } from './totals-row.ts';
 
@@ -43,6 +44,8 @@ export interface TableOfJobs {
    */
   readonly allZero: boolean;
   readonly openEnds: OpenEndedJobs;
+  /** the number of different partitions in the table, also without --partitions */
+  readonly partitionCount: number;
 }
 
 /** Reads a table whose rows are jobs. @throws NbosError as `readTable` */
@@ -163,7 +166,13 @@ class JobReader {
    * time uses end minus start instead.
    */
   readonly #spareEnd: TimeColumnParser | undefined;
-  readonly #timeLimit: number | undefined;
+  readonly #timeLimit: TimeLimitReader | undefined;
+  /** index of the column `JobFormat.wait` */
+  readonly #wait: number | undefined;
+  /** true if the table has separate columns for submission and start */
+  readonly #hasStarts: boolean;
+  readonly #nodes: JobAmountReader | undefined;
+  readonly #partition: JobTextReader | undefined;
   /** true if the table's times are Unix timestamps, so that a time of 0 means "missing" */
   readonly #isDated: boolean;
   readonly #deadline: TimeColumnParser | undefined;
@@ -238,13 +247,17 @@ class JobReader {
     if (this.#duration !== undefined && format.mayLack === true && end !== undefined)
       this.#endGiven = columns.positionOf(end);
     this.#spareEnd = this.#duration && this.#start && time('end');
-    if (format.timeLimit !== undefined && findColumnIndex(header.names, format.timeLimit) >= 0)
-      this.#timeLimit = columns.positionOf({ column: format.timeLimit });
+    this.#timeLimit = found.time_limit && new TimeLimitReader(columns, found.time_limit[0]!);
+    if (format.wait !== undefined && findColumnIndex(header.names, format.wait) >= 0)
+      this.#wait = columns.positionOf({ column: format.wait });
+    this.#hasStarts = Boolean(this.#submit && this.#start && this.#submit.c !== this.#start.c);
+    this.#partition = found.partition && new JobTextReader(columns, found.partition);
     this.#deadline = time('deadline');
     this.#priority = found.priority && columns.positionOf(found.priority[0]!);
     const gpus = amount('gpus', format.blankMeansNoGpu === true);
     const own = format.gpusOf?.(header, (column) => columns.positionOf({ column }), tres);
     this.#gpus = own === undefined ? gpus : { read: own, where: (row) => gpus!.where(row) };
+    this.#nodes = amount('nodes', true);
     this.#cpus = amount('cpus', true);
     this.#memory = amount('memory', true);
     this.#gpuMemory = amount('gpu_memory', true);
@@ -289,6 +302,7 @@ class JobReader {
     this.usage?.begin(undefined);
     let start = this.#start?.read(row);
     let submit = this.#submit?.read(row) ?? start!;
+    const hasSubmit = this.#isDated ? submit > 0 : submit >= 0;
     if (this.#isDated && !submit) {
       submit = start = start || Number.NaN;
       if (submit > 0)
@@ -326,6 +340,10 @@ class JobReader {
       this.#leaveOut(row, began, duration);
       return;
     }
+    const { options, notes } = this.#context;
+    const nodes = this.#nodes?.read(row);
+    const estimateMs =
+      options.estimates === 'limits' ? this.#timeLimit?.estimateMs(row, notes) : undefined;
     const id = this.#id === undefined ? '' : this.#distinctId(row, name, began);
     if (id === undefined) return;
     this.#sums.add(numbers);
@@ -348,6 +366,21 @@ class JobReader {
     jobs.submit.push(submit);
     jobs.duration.push(outlives ? began : duration);
     jobs.shape.push(shape);
+    if (nodes !== undefined) jobs.hostCount.push(this.#hostCountOf(row, nodes));
+    if (estimateMs !== undefined) jobs.estimateMs.push(estimateMs);
+    if (this.#wait !== undefined) {
+      const seconds = row.numberOrNaN(this.#wait);
+      jobs.waited.push(seconds >= 0 ? seconds * MS_PER_S : -1);
+    } else if (this.#hasStarts) {
+      // The start can read earlier than the submission only in the hour that repeats.
+      jobs.waited.push(hasSubmit ? began - submit + (began < submit ? HOUR_MS : 0) : -1);
+    }
+    const partition = this.#partition?.numberIn(row, jobs.partitions.list);
+    if (partition !== undefined && options.partitions) {
+      jobs.partitions.of.push(partition);
+      if (partition === 0)
+        this.#note(row, 'partition-missing', 'jobs without a partition may run on any host');
+    }
     if (gpuMemoryMb !== undefined) jobs.gpuMemoryMb.push(roundedIfGiven(gpuMemoryMb));
     if (gpuLoad !== undefined) jobs.utilizationPct.push(roundedIfGiven(gpuLoad));
     if (Number.isNaN(gpuMemoryMb))
@@ -371,6 +404,19 @@ class JobReader {
     this.#context.notes.at(code, message, row, this.#id?.c ?? 0);
   }
 
+  /** Each host of a job over several hosts must get at least one whole GPU. */
+  #hostCountOf(row: TableRow, nodes: number): number {
+    if (!(nodes > 1)) return 1;
+    const gpus = Math.floor(this.#gpuMillis / MILLIS);
+    if (gpus < nodes && this.#gpuMillis > 0)
+      this.#note(
+        row,
+        'nodes-without-gpus',
+        'jobs with more nodes than GPUs run on one host for each GPU',
+      );
+    return Math.max(1, Math.min(Math.floor(nodes), gpus));
+  }
+
   #hasOnlyEnd(row: TableRow): boolean {
     const end = this.#spareEnd;
     return (
@@ -388,8 +434,7 @@ class JobReader {
       this.#openEnds.leaveOut(this.#gpuMillis, began, duration);
       return;
     }
-    const limitS = this.#timeLimit === undefined ? Number.NaN : row.numberOrNaN(this.#timeLimit);
-    this.#openEnds.leaveOutUntimed(this.#gpuMillis, limitS * MS_PER_S);
+    this.#openEnds.leaveOutUntimed(this.#gpuMillis, this.#timeLimit?.read(row) ?? Number.NaN);
   }
 
   #isRunning(row: TableRow, submit: number): boolean {
@@ -516,6 +561,7 @@ class JobReader {
       submit,
       duration: this.#duration,
       allZero: this.#allZero && all.length > 0,
+      partitionCount: this.#jobs.partitions.list.names.length - 1,
     };
   }
 }

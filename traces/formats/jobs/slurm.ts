@@ -141,28 +141,36 @@ function tresGpus(text: string, resources: GpusPerResourceUnit): ListedGpus {
 
 /**
  * Patterns that extract the CPU and memory amounts from a Slurm resource list. An entry is keyed by
- * name (`cpu=8`) or, in Slurm's database, by number: 1 for CPUs and 2 for memory.
+ * name (`cpu=8`) or, in Slurm's database, by number: 1 for CPUs, 2 for memory and 4 for nodes.
  */
 const AMOUNT_ENTRIES = {
   cpus: /(?:^|,)\s*(?:cpu(?:\/\w*)?|1)=([^,]*)/,
   memory: /(?:^|,)\s*(?:mem(?:\/\w*)?|2)=([^,]*)/,
+  nodes: /(?:^|,)\s*(?:node(?:\/\w*)?|4)=([^,]*)/,
   gpuMemory: /(?:^|,)\s*gres\/gpumem=([^,]*)/,
   gpuLoad: /(?:^|,)\s*gres\/gpuutil=([^,]*)/,
 };
 
 /**
- * Reads the CPU cores, a memory in MB or the GPUs' load from a Slurm resource list such as
+ * Reads the CPU cores, nodes, a memory in MB or the GPUs' load from a Slurm resource list such as
  * `cpu=8,mem=16G`. Undefined if the list has no such entry; NaN if the entry is malformed.
  */
 export function tresAmount(text: string, field: keyof typeof AMOUNT_ENTRIES): number | undefined {
   const list = text.startsWith('[') ? entriesOfJson(text).join() : text;
   const amount = AMOUNT_ENTRIES[field].exec(list)?.[1]?.trim();
   if (amount === undefined) return undefined;
+  if (field === 'nodes') return parseNodeCount(amount);
   if (field === 'cpus' || field === 'gpuLoad') return Number(amount);
   // Slurm's units are powers of 1024. Without a unit, requests are in MiB, and usage is in bytes.
   const plain = field === 'memory' ? 'M' : 'B';
   const [, number, unit = plain] = /^([\d.]+)([KMGTP])?$/.exec(amount) ?? [];
   return (Number(number) * 1024 ** 'BKMGTP'.indexOf(unit)) / 1e6;
+}
+
+/** Parses a number of nodes, which Slurm shortens from 2048 to 2K. NaN for anything else. */
+export function parseNodeCount(text: string): number {
+  const [, count, kilo] = /^([\d.]+)(K)?$/.exec(text) ?? [];
+  return Math.round(Number(count) * (kilo === undefined ? 1 : 1024));
 }
 
 function entriesOfJson(text: string): string[] {

@@ -2,7 +2,7 @@ import { hasPartitionedReplica } from '../../../../core/hosts/replica-admission.
 import { gpusText } from '../../../../core/number-text.ts';
 import type { SchedulerCore } from '../../../../core/scheduler.ts';
 import type { WaitReport } from '../../../../core/state/cell-plan-types.ts';
-import { gpuTypeText, isOfGpuType } from '../../../../core/state/gpu-type-matching.ts';
+import { gpuTypeText, meetsConstraints } from '../../../../core/state/gpu-type-matching.ts';
 import { STATE_LABELS } from '../../../../core/status/state-labels.ts';
 import type { ExplanationAudience } from '../../../../core/wait-reason-text.ts';
 import { HOST_SHORTAGE_HINT } from '../../../protocol/api/host-shortage.ts';
@@ -399,7 +399,10 @@ export class WaitNotices {
           why: `the kernel is moving to a host with a GPU${kind}.`,
           hint: trouble,
         };
-      if (kind !== '' && !state.up.some((id) => isOfGpuType(state, state.hosts[id]!, execution)))
+      if (
+        kind !== '' &&
+        !state.up.some((id) => meetsConstraints(state, state.hosts[id]!, execution))
+      )
         return because(
           `no host that is in service has a GPU${kind}.`,
           kernel.isJob ? undefined : 'To use another GPU, interrupt the cell and run %gpus any.',
