@@ -5,6 +5,8 @@ import { formatDuration } from '../../core/config/duration.ts';
 import type { Config, PartialConfig } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
 import { pluralize } from '../../core/number-text.ts';
+import { compareWithRecordedWaits } from '../../experiments/capacity/recorded-waits.ts';
+import type { UnusedLogFact } from '../../experiments/capacity/recorded-waits-text.ts';
 import {
   LOCKOUT_RULE_TEXT,
   parseTarget,
@@ -13,6 +15,7 @@ import {
 import {
   type FixedCluster,
   fixedConfig,
+  growsInProportion,
   isTraceOversizeError,
   workThatFitsCluster,
 } from '../../experiments/capacity/simulate-fixed-cluster.ts';
@@ -59,6 +62,7 @@ import {
   type TraceWithOrigin,
   traceSpecFromFlags,
 } from '../trace/trace-spec.ts';
+import { poolsOfSite, type ServersToPlan } from './plan-partitions.ts';
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
@@ -70,6 +74,10 @@ const TARGET: ServiceLevelTarget = {
   ...parseTarget('delay.p99<30s'),
   dailyWaitMinutes: DAILY_WAIT_MINUTES,
 };
+const COMPARISON_TEXT =
+  'The comparison with the log tests only the queue. The other tables also count the time to start containers and load models as waiting.';
+const NO_WAITS_WARNING =
+  'the trace does not say how long its jobs waited, so the simulation cannot be checked against your site.';
 const MIN_OTHER_SHARE = 0.05;
 /**
  * Codes of the trace importer's notes that are not shown as warnings, because the report's list of
@@ -91,11 +99,33 @@ export async function planCapacityFromSiteLogs(given: ParsedArguments): Promise<
     given,
     traceSpecFromFlags(given, requireString(given, 'trace')),
   );
-  const { site } = loaded;
   const chosen = mergeOptions(loaded.recordedOn, ...layers);
   const known = clusterOptionsForTrace(loaded, layers);
-  const owned = demandHosts(known);
   const { trace, cpuWork } = withoutCpuWork(loaded.trace);
+  const site = { ...loaded, trace, chosen, known, leftOut: cpuWork === undefined ? [] : [cpuWork] };
+  const hasPartitions = trace.sessions.partition !== undefined;
+  const reports: SiteCapacityReport[] = [];
+  for (const servers of hasPartitions ? poolsOfSite(site) : [site])
+    reports.push(await planServers(given, servers, target));
+  const json = hasPartitions ? { pools: reports } : reports[0]!;
+  if (out !== undefined) {
+    const command = quotedCommandLine();
+    makeFolder(out);
+    writeFileAtomicallySync(join(out, 'plan.json'), `${JSON.stringify(json, null, 2)}\n`);
+    writeFileAtomicallySync(join(out, 'report.html'), siteCapacityHtml(reports, command));
+  }
+  const where = out === undefined ? '' : `\n\nreport: ${join(out, 'report.html')}`;
+  printResult(given, siteCapacityText(reports) + where, json);
+}
+
+async function planServers(
+  given: ParsedArguments,
+  loaded: ServersToPlan,
+  target: ServiceLevelTarget,
+): Promise<SiteCapacityReport> {
+  const { trace, site, chosen, known } = loaded;
+  const named = getString(given, 'policies');
+  const owned = demandHosts(known);
   const config = { ...SCENARIOS.fixed, ...known };
   const isJobLog = jobNames(trace) !== undefined;
   const names = parseCommaList(
@@ -150,7 +180,17 @@ export async function planCapacityFromSiteLogs(given: ParsedArguments): Promise<
     .filter((_, at) => isTraceOversizeError(fits[at]))
     .map(({ policy }) => policy.name);
   const oversize = (fits[main] as ImportNote[]).find(({ code }) => code.startsWith('oversize-'));
-  const report: SiteCapacityReport = {
+  const tooSmall = smallRecordWarning(question, spanMs);
+  const changedWork = notes.filter(({ share }) => share !== undefined).map(importNoteText);
+  const waits = await compareWithRecordedWaits(
+    trace,
+    { config, hosts },
+    interruptController.signal,
+  );
+  return {
+    partitions: loaded.partitions,
+    waits: waits ?? null,
+    unusedLogFacts: waits === undefined ? [] : unusedLogFactsOf(loaded),
     ...plan,
     hosts,
     otherWork,
@@ -158,23 +198,31 @@ export async function planCapacityFromSiteLogs(given: ParsedArguments): Promise<
     target: question.target,
     isLowerBound: (site?.intervalMs ?? 0) > 0,
     spanMs,
-    gpuHours: gpuHoursOf(loaded.trace, servers, spanMs),
-    assumptions: [...assumptionsOf(question, usual, chosen, site), ...(cpuWork ? [cpuWork] : [])],
+    gpuHours: gpuHoursOf(trace, servers, spanMs),
+    assumptions: [
+      ...assumptionsOf(question, usual, chosen, site),
+      ...(waits === undefined ? [] : [COMPARISON_TEXT]),
+      ...loaded.leftOut,
+    ],
     warnings: [
       ...(refusal === undefined ? [] : [unableText(unable, refusal)]),
       ...new Set(notes.filter(({ code }) => !ROUTINE_NOTES.includes(code)).map(importNoteText)),
       ...(loosened === undefined ? [] : [loosened.warning]),
-      ...doubtsOf(question, spanMs, chosen, site),
+      ...(isJobLog && waits === undefined ? [NO_WAITS_WARNING] : []),
+      ...[tooSmall, ...doubtsOf(trace, chosen, site)].filter(Boolean),
     ],
+    mainWarnings: [...new Set(changedWork), tooSmall].filter(Boolean),
   };
-  if (out !== undefined) {
-    const command = quotedCommandLine();
-    makeFolder(out);
-    writeFileAtomicallySync(join(out, 'plan.json'), `${JSON.stringify(report, null, 2)}\n`);
-    writeFileAtomicallySync(join(out, 'report.html'), siteCapacityHtml(report, command));
-  }
-  const where = out === undefined ? '' : `\n\nreport: ${join(out, 'report.html')}`;
-  printResult(given, siteCapacityText(report) + where, report);
+}
+
+function unusedLogFactsOf({ notes, trace }: ServersToPlan): UnusedLogFact[] {
+  const isNoted = (wanted: string): boolean => notes.some(({ code }) => code === wanted);
+  const facts: Record<UnusedLogFact, boolean> = {
+    'eligible-times': isNoted('eligible-missing'),
+    partitions: isNoted('partitions-ignored'),
+    'time-limits': trace.cells.estimateMs === undefined,
+  };
+  return (Object.keys(facts) as UnusedLogFact[]).filter((fact) => facts[fact]);
 }
 
 /**
@@ -295,7 +343,7 @@ function assumptionsOf(
   const goal = target.dailyWaitMinutes === undefined ? target.text : wait + start;
   const servers = serversOf(config);
   const origin = String(servers) === String(site?.servers) ? 'as the metrics show' : 'as given';
-  const mixed = new Set(servers).size > 1 ? ' Servers of the last kind are removed first.' : '';
+  const mixed = mixOfServersText(config, servers);
   const cores = chosen.hostTypes
     ? ''
     : ' Their cores and memory are taken to suffice for any work that fits their GPUs. If they have less than twice as much memory as their GPUs, describe them with hostTypes in --config.';
@@ -316,19 +364,26 @@ function assumptionsOf(
   ];
 }
 
-function doubtsOf(
-  { trace, target }: SitePlanRequest,
-  spanMs: number,
-  chosen: PartialConfig,
-  site: RecordedSite | undefined,
-): string[] {
+function mixOfServersText(config: Config, servers: readonly number[]): string {
+  if (growsInProportion(config))
+    return config.hostTypes.length > 1
+      ? ' Any other number of servers has the same mix of kinds.'
+      : '';
+  return new Set(servers).size > 1 ? ' Servers of the last kind are removed first.' : '';
+}
+
+function smallRecordWarning({ trace, target }: SitePlanRequest, spanMs: number): string {
   // Count more than six days as a full week: a week's log begins with the first notebook on Monday,
   // not at midnight.
   const ms = spanMs > 6 * DAY_MS ? Math.max(spanMs, 7 * DAY_MS) : spanMs;
-  const doubts = [
-    smallWorkloadWarning({ notebooks: trace.sessions.count, cells: trace.cells.count, ms }, target),
-    modelSizeWarning(chosen, site),
-  ];
+  return smallWorkloadWarning(
+    { notebooks: trace.sessions.count, cells: trace.cells.count, ms },
+    target,
+  );
+}
+
+function doubtsOf(trace: Trace, chosen: PartialConfig, site: RecordedSite | undefined): string[] {
+  const doubts = [modelSizeWarning(chosen, site)];
   if (site === undefined)
     doubts.push(
       'the time for which GPUs were busy is assumed, not measured. A real site can measure it with --gpu-metrics or nbos trace recorder.',
@@ -345,5 +400,5 @@ function doubtsOf(
     );
   if (site !== undefined && site.gpuModels.length > 1)
     doubts.push(`these GPUs are taken to be interchangeable: ${site.gpuModels.join(', ')}.`);
-  return doubts.filter(Boolean);
+  return doubts;
 }

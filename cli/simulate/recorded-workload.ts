@@ -99,6 +99,7 @@ export async function loadRecordedWorkload(
   ];
   const options = mergeOptions(
     { gpuSizeMb, hostPricePerHour },
+    recordedReplicas(longest),
     largestHostOptions(hosts),
     fitted,
     memory ? { ...memory.config, ...noTransferTimeOptions(fitted) } : {},
@@ -135,6 +136,13 @@ export async function loadSimulatedWhatIfBasis(
   const note = `the workload is that of the cells.csv of ${folder}, because ${trace}`;
   printNote(given, note);
   return { trace: workload.trace, options: { ...options, ...workload.options }, ...about, note };
+}
+
+/** The number of replicas that the site gave its kernels, if its policy replicates them. */
+function recordedReplicas(part: JournalPart): PartialConfig {
+  const { replicas = 1 } = peakClusterOptions(part);
+  const isReplicated = POLICIES[part.start.policy]?.replicated ?? part.config.replicas > 1;
+  return isReplicated && replicas % 2 === 1 ? { replicas } : {};
 }
 
 function longer(a: JournalPart, b: JournalPart): JournalPart {

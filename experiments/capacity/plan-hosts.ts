@@ -63,6 +63,8 @@ interface Result {
 }
 
 const HOURS_A_WEEK = 168;
+/** A cluster of this many hosts allows every number of replicas. */
+const MAX_REPLICAS = 5;
 
 /**
  * Finds, for each policy, the smallest fixed cluster that meets a target. Uses binary search, on
@@ -83,8 +85,11 @@ export const MIN_HOSTS_SEARCH_TASK: CapacitySearchTask<HostsQuestion, HostCountP
 
 async function planOf(options: HostsQuestion, signal?: AbortSignal): Promise<HostCountPlan> {
   const { policy } = await resolvePolicy(options.policy, { fixed: true });
-  const { target, seeds, max, config } = options;
-  const usual = fixedConfig({ policy, config, hosts: Number.MAX_SAFE_INTEGER });
+  const { target, seeds, max } = options;
+  // Kernels keep the replicas that the recorded cluster allowed them, on any number of hosts.
+  const recordedHosts = options.config.hosts ?? Math.max(max, MAX_REPLICAS);
+  const usual = fixedConfig({ policy, config: options.config, hosts: recordedHosts });
+  const config = { ...options.config, replicas: usual.replicas };
   const min = policy.container === 'session' ? usual.replicas : 1;
   const { trace } = workThatFitsCluster(options.trace, { policy, config, hosts: max });
   const traces = Array.from({ length: seeds }, (_, at) => (at === 0 ? trace : resample(trace, at)));

@@ -2,10 +2,12 @@ import type { Config, PartialConfig } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { fitToCluster } from '../../sim/fit-to-cluster.ts';
+import { listedHostCount } from '../../sim/partition-sizes.ts';
 import { applyOptionChanges, buildRunConfig } from '../../sim/run-config.ts';
 import { type RunResult, simulateToFolder } from '../../sim/simulate.ts';
 import { ImportNoteList } from '../../traces/native/import-notes.ts';
 import type { ImportNote, Trace } from '../../traces/native/trace.ts';
+import { scaleHostTypes } from './partition-pools.ts';
 
 /** A policy on a fixed number of hosts, as a plan tries it. */
 export interface FixedCluster {
@@ -17,8 +19,23 @@ export interface FixedCluster {
 
 /** The configuration that `nbos simulate --fixed --hosts` has for this cluster. */
 export function fixedConfig({ policy, config, hosts }: FixedCluster): Config {
+  const scaled = growsInProportion(config) && {
+    hostTypes: scaleHostTypes(config.hostTypes!, hosts),
+  };
   // A plan has one set of options for all its policies, so leave out those that one cannot take.
-  return buildRunConfig(policy, applyOptionChanges(policy, config, { hosts, fixed: true }));
+  return buildRunConfig(
+    policy,
+    applyOptionChanges(policy, config, { hosts, fixed: true, ...scaled }),
+  );
+}
+
+/**
+ * Whether the host types describe the servers of partitions. Their `maxHosts` then are today's
+ * numbers and no limits, and a cluster of another size has the same mix of types.
+ */
+export function growsInProportion({ hostTypes = [] }: PartialConfig): boolean {
+  const hasPartitions = hostTypes.some(({ partitions }) => partitions !== undefined);
+  return hasPartitions && listedHostCount(hostTypes) !== undefined;
 }
 
 /**

@@ -6,6 +6,12 @@ import { formatShortNumber, textTable } from '../../util/text/text-table.ts';
 import { escapeMarkup } from '../figures/index.ts';
 import type { ResultTable } from '../report/findings.ts';
 import { htmlDocument, tableHtml } from '../report/page.ts';
+import type { WaitComparison } from './recorded-waits.ts';
+import {
+  type UnusedLogFact,
+  waitComparisonSentences,
+  waitComparisonTable,
+} from './recorded-waits-text.ts';
 import type { ServiceLevelTarget } from './service-level-target.ts';
 import {
   type ClusterSizing,
@@ -15,8 +21,12 @@ import {
 } from './site-plan.ts';
 import { NO_NOTEBOOK_OVERLAP_WARNING } from './small-workload-warning.ts';
 
-/** Everything that `nbos plan --trace` reports. */
+/** Everything that `nbos plan --trace` reports on a site, or on one pool of its partitions. */
 export interface SiteCapacityReport extends SitePlan {
+  readonly partitions?: readonly string[] | undefined;
+  /** null if the log does not say how long jobs waited */
+  readonly waits: WaitComparison | null;
+  readonly unusedLogFacts: readonly UnusedLogFact[];
   /** number of GPU servers that the site owns, minus those needed for work outside the trace */
   readonly hosts: number;
   /** GPU use by work that is not in the imported log: peak GPUs, GPU-hours and servers set aside */
@@ -32,6 +42,8 @@ export interface SiteCapacityReport extends SitePlan {
   readonly gpuHours: { readonly owned: number; readonly held: number; readonly used: number };
   readonly assumptions: readonly string[];
   readonly warnings: readonly string[];
+  /** those of `warnings` that stand beside the answer, and not below the tables */
+  readonly mainWarnings: readonly string[];
 }
 
 const TITLE = 'How many GPU servers do we need?';
@@ -152,8 +164,9 @@ function hoursOf({
   ]);
 }
 
-function hoursTitle({ spanMs }: SiteCapacityReport): string {
-  return `GPU-hours in the recorded ${formatDuration(spanMs)}`;
+function hoursTitle(report: SiteCapacityReport): string {
+  const of = report.partitions === undefined ? '' : ` (${nameOf(report)})`;
+  return `GPU-hours in the recorded ${formatDuration(report.spanMs)}${of}`;
 }
 
 function tablesOf({ policies, variations, hosts }: SiteCapacityReport): ResultTable[] {
@@ -194,35 +207,120 @@ function tablesOf({ policies, variations, hosts }: SiteCapacityReport): ResultTa
   ];
 }
 
-/** Formats a site's capacity plan as text for the terminal. */
-export function siteCapacityText(report: SiteCapacityReport): string {
-  const tables = tablesOf(report).map(({ title, columns, rows }) => [
-    title,
-    textTable(columns, rows, { right: [...columns.keys()].slice(1) }).trimEnd(),
-  ]);
-  const blocks = [
-    [...answerOf(report), ...report.warnings.map((warning) => `Warning: ${warning}`)],
-    [hoursTitle(report), ...hoursOf(report).map(([text]) => `  ${text}`)],
-    ...tables,
-    ['Assumptions', ...report.assumptions.map((text) => `* ${text}`)],
-  ];
-  return blocks.map((lines) => lines.join('\n')).join('\n\n');
+function nameOf({ partitions }: SiteCapacityReport): string | undefined {
+  if (partitions === undefined) return undefined;
+  return `${partitions.length > 1 ? 'partitions' : 'partition'} ${partitions.join(', ')}`;
 }
 
-/** Formats a site's capacity plan as a self-contained HTML page. */
-export function siteCapacityHtml(report: SiteCapacityReport, command: string): string {
-  const [answer, ...more] = answerOf(report).map(escapeMarkup);
-  const bars = hoursOf(report).map(
-    ([text, share]) => `${text}<div class="bar" style="width:${(100 * share).toFixed(1)}%"></div>`,
-  );
-  const assumptions = report.assumptions.map((text) => `<li>${escapeMarkup(text)}</li>`);
+/** The parts of a report in reading order, for the terminal and the page alike. */
+type Block =
+  | { readonly kind: 'answer' | 'text' | 'caveats'; readonly lines: readonly string[] }
+  | { readonly kind: 'list'; readonly title: string; readonly lines: readonly string[] }
+  | { readonly kind: 'hours'; readonly report: SiteCapacityReport }
+  | { readonly kind: 'table'; readonly table: ResultTable };
+
+function comparisonBlocks(reports: readonly SiteCapacityReport[]): Block[] {
+  const compared = reports.flatMap((report) => {
+    const { hosts, waits } = report;
+    return waits === null ? [] : { name: nameOf(report), hosts, waits };
+  });
+  if (compared.length === 0) return [];
+  return [
+    { kind: 'text', lines: waitComparisonSentences(compared, reports[0]!.unusedLogFacts) },
+    { kind: 'table', table: waitComparisonTable(compared) },
+  ];
+}
+
+/** `reports` has one plan for a whole site, or one for each pool of partitions. */
+function blocksOf(reports: readonly SiteCapacityReport[]): Block[] {
+  const titled = (report: SiteCapacityReport, title: string): string =>
+    reports.length > 1 ? `${title} (${nameOf(report)})` : title;
+  // What holds for all pools is said once.
+  const merged = (linesOf: (report: SiteCapacityReport) => readonly string[]): string[] => {
+    const isCommon = (line: string): boolean =>
+      reports.every((each) => linesOf(each).includes(line));
+    const own = reports.flatMap((report) =>
+      linesOf(report).flatMap((line) => (isCommon(line) ? [] : `For ${nameOf(report)}: ${line}`)),
+    );
+    return [...own, ...linesOf(reports[0]!).filter(isCommon)];
+  };
+  const answers = reports.map((report): Block => {
+    const [first, ...others] = answerOf(report);
+    const where = report.partitions === undefined ? '' : `For ${nameOf(report)}: `;
+    return { kind: 'answer', lines: [where + first, ...others] };
+  });
+  const warnings = (isMain: boolean): string[] =>
+    merged((each) =>
+      each.warnings.filter((text) => each.mainWarnings.includes(text) === isMain),
+    ).map((text) => `Warning: ${text}`);
+  const later = warnings(false);
+  const pointer = `See also the ${pluralize(later.length, 'warning')} below the tables.`;
+  return [
+    ...comparisonBlocks(reports),
+    ...answers,
+    {
+      kind: 'caveats',
+      lines: [...warnings(true), ...(later.length > 0 ? [pointer] : [])],
+    },
+    ...reports.flatMap((report): Block[] => [
+      { kind: 'hours', report },
+      ...tablesOf(report).map((table): Block => {
+        return { kind: 'table', table: { ...table, title: titled(report, table.title) } };
+      }),
+    ]),
+    { kind: 'caveats', lines: later },
+    { kind: 'list', title: 'Assumptions', lines: merged((report) => report.assumptions) },
+  ];
+}
+
+function blockLines(block: Block): readonly string[] {
+  switch (block.kind) {
+    case 'list':
+      return [block.title, ...block.lines.map((text) => `* ${text}`)];
+    case 'hours':
+      return [hoursTitle(block.report), ...hoursOf(block.report).map(([text]) => `  ${text}`)];
+    case 'table': {
+      const { title, columns, rows } = block.table;
+      return [title, textTable(columns, rows, { right: [...columns.keys()].slice(1) }).trimEnd()];
+    }
+    default:
+      return block.lines;
+  }
+}
+
+/** Formats the capacity plan of a site, or the plans of its pools of partitions, for the terminal. */
+export function siteCapacityText(reports: readonly SiteCapacityReport[]): string {
+  const blocks = blocksOf(reports).map((block) => blockLines(block).join('\n'));
+  return blocks.filter(Boolean).join('\n\n');
+}
+
+function blockHtml(block: Block): string {
+  if (block.kind === 'table') return tableHtml(block.table, new Map());
+  if (block.kind === 'hours') {
+    const bars = hoursOf(block.report).map(
+      ([text, share]) =>
+        `${text}<div class="bar" style="width:${(100 * share).toFixed(1)}%"></div>`,
+    );
+    return `<section><h2>${escapeMarkup(hoursTitle(block.report))}</h2>${bars.join('\n')}</section>`;
+  }
+  const lines = block.lines.map(escapeMarkup);
+  if (block.kind === 'list') {
+    const items = lines.map((text) => `<li>${text}</li>`);
+    return `<section><h2>${block.title}</h2><ul>${items.join('\n')}</ul></section>`;
+  }
+  const paragraphs = lines.map((text, at) => {
+    if (block.kind === 'answer' && at === 0)
+      return `<p class="result">${text.replace(/ (?=%|s\b)/g, '&nbsp;')}</p>`;
+    return block.kind === 'caveats' ? `<p class="caveat">${text}</p>` : `<p>${text}</p>`;
+  });
+  return paragraphs.join('\n');
+}
+
+/** Formats the same as `siteCapacityText` as a self-contained HTML page. */
+export function siteCapacityHtml(reports: readonly SiteCapacityReport[], command: string): string {
   const body = [
-    `<main><h1>${TITLE}</h1><p class="result">${answer!.replace(/ (?=%|s\b)/g, '&nbsp;')}</p>`,
-    ...more.map((text) => `<p>${text}</p>`),
-    ...report.warnings.map((text) => `<p class="caveat">Warning: ${escapeMarkup(text)}</p>`),
-    `<section><h2>${hoursTitle(report)}</h2>${bars.join('\n')}</section>`,
-    ...tablesOf(report).map((table) => tableHtml(table, new Map())),
-    `<section><h2>Assumptions</h2><ul>${assumptions.join('\n')}</ul></section>`,
+    `<main><h1>${TITLE}</h1>`,
+    ...blocksOf(reports).map(blockHtml),
     `<p><code>${escapeMarkup(command)}</code></p></main>`,
   ];
   return htmlDocument(TITLE, body.join('\n'), STYLE);

@@ -14,6 +14,7 @@ import { isTargetMet, parseTarget, type ServiceLevelTarget } from './service-lev
 import {
   type FixedCluster,
   fixedConfig,
+  growsInProportion,
   simulateFixedCluster,
   workThatFitsCluster,
 } from './simulate-fixed-cluster.ts';
@@ -185,7 +186,7 @@ function variationsOf(usual: Config, users: number): Variation[] {
 
 /** The largest cluster that the searches for a site try. */
 export function largestClusterToSearch(today: FixedCluster): FixedCluster {
-  const { hostTypes } = fixedConfig(today);
+  const hostTypes = growsInProportion(today.config) ? [] : fixedConfig(today).hostTypes;
   const allowed = hostTypes.reduce((sum, { maxHosts }) => sum + maxHosts, 0) || Infinity;
   return { ...today, hosts: Math.min(allowed, MAX_SITE_GROWTH_FACTOR * today.hosts) };
 }

@@ -235,7 +235,23 @@ test('plan counts the servers of a job on several nodes, under policies that spr
   }
   await refuses(['plan', ...words, '--hosts', '12', '--policies', 'auto'], /^trace-oversize/);
   const dropped = '--hosts 12 --policies auto --oversize drop'.split(' ');
-  assert.match(await works(['plan', ...words, ...dropped]), /^This plan leaves out 40.* needs 6 /);
+  assert.match(await works(['plan', ...words, ...dropped]), /^This plan leaves out 40.* needs 6 /m);
+});
+
+test('plan gives each job its number of nodes', async () => {
+  // Beside the six jobs that fill a server, four have two nodes with three GPUs each.
+  const words = sacct('nodes.txt', Array(4).fill({ nodes: 2, gpus: 6 }));
+  const { policies } = await planJobs(words, '--hosts 14 --policies batch-easy');
+  assert.is(policies[0]!.hosts, 6 + 8);
+});
+
+test('plan --from keeps the single replica of a run on one host', async () => {
+  const out = join(folder, 'one-host');
+  const cluster = ['--hosts', '1', '--gpus-per-host', '4', '--fixed', '--policy', 'shared'];
+  await works(['simulate', ...log, ...cluster, '--out', out]);
+  const flags = '--policies shared --seeds 1 --target delay.p95<10min --json'.split(' ');
+  const { plans } = JSON.parse(await works(['plan', '--from', out, ...flags]));
+  assert.is(plans[0].hosts, 1);
 });
 
 test('plan sizes a log whose many job starts alone exceed the daily limit', async () => {

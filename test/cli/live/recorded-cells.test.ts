@@ -15,6 +15,21 @@ const { firstCell } = TRACE.sessions;
 const KERNEL = `k${firstCell.findIndex((cell, at) => cell < firstCell[at + 1]!)}`;
 const JOURNAL = recordedJournal(TRACE, 'notebookos', { replicas: 3, hosts: 4 });
 
+test('a plan gives kernels as many replicas as the recorded site did', () =>
+  inFolder(async (folder) => {
+    const journal = join(folder, 'journal.ndjson');
+    const plan = async (replicas: number): Promise<number> => {
+      writeFileSync(journal, recordedJournal(TRACE, 'notebookos', { replicas, hosts: 4 }));
+      const flags = '--policies shared --seeds 1 --target delay.p50<1h --gpus-per-host 24 --json';
+      const { plans } = JSON.parse(
+        await works(['plan', '--from', journal, ...flags.split(' ')], {}),
+      );
+      return plans[0].hosts;
+    };
+    // The work needs two hosts.
+    assert.equal([await plan(1), await plan(3)], [2, 3]);
+  }));
+
 test('hosts are planned from a journal file, a folder of its parts, and the running system', () =>
   inFolder(async (folder) => {
     const gateway = await FakeGateway.start();
