@@ -1,4 +1,3 @@
-import { reasonText } from '../core/delay-reasons.ts';
 import { gpusText } from '../core/number-text.ts';
 import { isFailureOutcome } from '../core/status/cell-or-job-outcome.ts';
 import {
@@ -7,6 +6,7 @@ import {
   STATE_LABELS,
   WAITING_FOR_LABELS,
 } from '../core/status/state-labels.ts';
+import { type WaitCause, waitCauseText } from '../core/status/wait-causes.ts';
 import {
   type AdminIntervention,
   INTERVENTION_VERBS,
@@ -228,7 +228,7 @@ function textOf({
     case 'replica-lost':
       return `lost its replica on ${host}`;
     case 'wait':
-      return `had to wait: ${reasonText(detail)}`;
+      return `had to wait: ${waitCauseText(detail as WaitCause)}`;
     case 'start':
     case 'begun':
       if (detail === 'adopted') return `had unfinished work on ${host} when the gateway started`;

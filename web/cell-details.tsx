@@ -1,12 +1,14 @@
 import { useSignal } from '@preact/signals';
 import { useEffect, useRef } from 'preact/hooks';
 import { HOST_REFUSALS } from '../core/delay-reasons.ts';
+import { pluralize } from '../core/number-text.ts';
 import { isFailureOutcome } from '../core/status/cell-or-job-outcome.ts';
 import { outcomeLabel, STATE_LABELS } from '../core/status/state-labels.ts';
 import type { CellRecord } from '../live/protocol/api/admin-types.ts';
 import { CellOutputView } from './cell-output.tsx';
 import {
   type CellPhase,
+  cellName,
   cellWaitAndOutcomeText,
   STEP_LABELS,
   waitTimeText,
@@ -61,9 +63,8 @@ export function CellDetails({ cell: logged, record, path, isFirst, isChosen }: C
         <span class={`status ${state?.is ?? (isFailureOutcome(outcome) ? 'failed' : '')}`}>
           {state ? STATE_LABELS[state.is] : outcomeLabel(outcome)}
         </span>
-        <span class="number">
-          cell {cell.cell}
-          {record?.count ? ` [${record.count}]` : ''}
+        <span class="number" title={`cell_index ${cell.cell} in cells.csv`}>
+          {cellName(cell)}
         </span>
         <code>{line}</code>
         <span class="time">{waitTimeText(total)}</span>
@@ -123,6 +124,9 @@ function Refusals({ cell }: { cell: CellView }) {
           {hasReplica && ' (has a replica)'}
         </li>
       ))}
+      {cell.unlistedHosts > 0 && (
+        <li>{pluralize(cell.unlistedHosts, 'more host')}: not recorded</li>
+      )}
     </ul>
   );
 }

@@ -8,9 +8,10 @@ import {
   STATE_LABELS,
   WAITING_FOR_LABELS,
 } from '../core/status/state-labels.ts';
+import { isPauseCause, waitCauseText } from '../core/status/wait-causes.ts';
 import type { KernelStatus } from '../live/protocol/api/admin-types.ts';
 import { withoutVsCodeIds } from '../live/protocol/api/vscode-session-path.ts';
-import type { CellStepDuration, CellView } from './model/view-types.ts';
+import type { CellStepDuration, CellView, WaitPartView } from './model/view-types.ts';
 
 /** A notebook's display name: its path, else the start of its kernel id. */
 export function notebookDisplayName({ path, id }: { path: string; id: string }): string {
@@ -64,29 +65,39 @@ function isDelay({ step }: CellStepDuration): boolean {
 /** Shorter delays are imperceptible, and are reported as "at once". */
 const AT_ONCE_MS = 100;
 
-/** The scheduler's reasons that do not explain a late start. */
-const NO_CAUSE_OF_DELAY = [
-  'immediate',
-  'executor-reused',
-  'prewarmed',
-  'suspended',
-  'waited-for-memory',
-  'needed-gpus',
-];
+/** A part that takes this much of a wait stands for all of it. */
+const NEARLY_ALL = 0.9;
 
-/** The reason of such a cell says why it has ended, not why it has waited. */
-export function wasAbortedOrRejected({ status }: CellView): boolean {
-  return status === 'aborted' || status === 'rejected';
+/** Names a wait after its largest part, with the length of that part if others matter too. */
+export function largestPartText(
+  { cause, ms }: Pick<WaitPartView, 'cause' | 'ms'>,
+  totalMs: number,
+): string {
+  const why = waitCauseText(cause);
+  return ms >= NEARLY_ALL * totalMs ? why : `for ${waitTimeText(ms)} of that time, ${why}`;
 }
 
-/** Why a cell was late to start: the scheduler's reason, or else the step that took longest. */
-export function delayReason(cell: CellView): string {
-  const { reason, steps } = cell;
-  const explains = !wasAbortedOrRejected(cell) && !NO_CAUSE_OF_DELAY.includes(reason);
-  const [longest] = steps.filter(isDelay).sort((a, b) => b.ms - a.ms);
-  if (longest === undefined || explains) return reasonText(reason);
-  return `most of that time went to ${STEP_LABELS[longest.step][1]}`;
+function delayReason(cell: CellView): string {
+  const largest = cell.waits.find(({ cause }) => !isPauseCause(cause));
+  return largest ? largestPartText(largest, cellViewDelayMs(cell)) : reasonText(cell.reason);
 }
+
+/**
+ * A cell's name, with the number that its notebook shows. Journals of earlier releases lack that
+ * number, and a cell that never started has none. Those are named by their place in the kernel.
+ */
+export function cellName({ cell, count, status }: CellView): string {
+  if (count !== undefined) return `cell [${count}]`;
+  if (status === 'waiting' || status === 'running') return 'cell [*]';
+  return `${cell + 1}${ORDINAL_ENDINGS[ORDINALS.select(cell + 1)] ?? 'th'} cell`;
+}
+
+const ORDINALS = new Intl.PluralRules('en', { type: 'ordinal' });
+const ORDINAL_ENDINGS: Partial<Record<Intl.LDMLPluralRule, string>> = {
+  one: 'st',
+  two: 'nd',
+  few: 'rd',
+};
 
 /** How long the cell waited and why, and how it has ended, in sentences. */
 export function cellWaitAndOutcomeText(cell: CellView): string {
@@ -97,26 +108,39 @@ export function cellWaitAndOutcomeText(cell: CellView): string {
   const hasBegun = pausedMs > 0 || steps.some(({ step }) => step === 'run');
   const ending = outcome && outcome.is !== 'succeeded' ? `It ${outcomeVerbPhrase(outcome)}` : '';
   if (status === 'rejected') return `It did not run: ${reasonText(reason)}.`;
-  if (status === 'aborted')
-    return outcome?.is === 'lost' || (outcome?.is === 'stopped' && !outcome.by)
-      ? `${ending}: ${reasonText(reason)}.`
-      : `${ending}.`;
+  const pause = cell.waits.find(({ cause }) => isPauseCause(cause))?.cause;
+  const paused = pausedMs > 0 && pauseText(pause, waitTimeText(pausedMs));
+  if (status === 'aborted') {
+    const hasReason = outcome?.is === 'lost' || (outcome?.is === 'stopped' && !outcome.by);
+    const waited = hasBegun ? 'It started after' : 'It waited for';
+    const isNoticed = delayMs >= AT_ONCE_MS || paused;
+    return sentences([
+      isNoticed &&
+        (delayMs < AT_ONCE_MS ? 'It started at once' : `${waited} ${delay}: ${delayReason(cell)}`),
+      paused,
+      hasReason ? `${ending}: ${reasonText(reason)}` : ending,
+    ]);
+  }
   if (status === 'waiting' && !hasBegun) return `It has waited for ${delay}: ${delayReason(cell)}.`;
   const started = host === '' ? 'It started' : `It started on ${host}`;
-  return [
+  return sentences([
     delayMs < AT_ONCE_MS ? `${started} at once` : `${started} after ${delay}: ${delayReason(cell)}`,
-    pausedMs > 0 && pauseText(reason, waitTimeText(pausedMs)),
+    paused,
     state &&
       isNotebookStalled(state) &&
       `It is ${notebookStateText(state)}, and will continue where it stopped`,
     ending,
-  ]
+  ]);
+}
+
+function sentences(parts: readonly (string | false | undefined)[]): string {
+  return parts
     .filter(Boolean)
     .map((sentence) => `${sentence}.`)
     .join(' ');
 }
 
-function pauseText(reason: string, time: string): string {
+function pauseText(reason: string | undefined, time: string): string {
   if (reason === 'waited-for-memory')
     return `Later it waited ${time} for ${WAITING_FOR_LABELS.memory}`;
   if (reason === 'needed-gpus')

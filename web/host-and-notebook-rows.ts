@@ -1,5 +1,7 @@
 import { sumMb } from '../core/gpus/usage.ts';
 import { isNotebookStalled, type NotebookState } from '../core/status/notebook-state.ts';
+import { HOST_WAIT_TEXTS, isHostWaitCause, waitCauseText } from '../core/status/wait-causes.ts';
+import { cellWaitText } from '../core/wait-reason-text.ts';
 import type { HostStatus, KernelStatus, SystemStatus } from '../live/protocol/api/admin-types.ts';
 import {
   EMPTY_GPU_USAGE,
@@ -8,6 +10,7 @@ import {
 } from '../live/protocol/api/gpu-usage.ts';
 import { SAVING_LABELS, savingBadge } from '../live/protocol/api/saving-status.ts';
 import { caveatsOf, lossesAndCaveats } from '../live/protocol/log/reasons-to-keep-process.ts';
+import { gbText } from '../live/protocol/wire/gpu-memory.ts';
 import { notebookDisplayName } from './display-text.ts';
 import type { DashboardHost, DashboardNotebook, DashboardView } from './model/view-types.ts';
 
@@ -276,14 +279,17 @@ function pastRow(notebook: DashboardNotebook, view: DashboardView): BareRow {
 }
 
 function whyInRecord(
-  { id, state }: DashboardNotebook,
+  { id, state, cell }: DashboardNotebook,
   { waiting }: DashboardView,
 ): string | undefined {
   if (state.is === 'unknown') return 'the record does not say if it was hibernated or shut down';
-  const place = isNotebookStalled(state)
-    ? waiting.findIndex(({ notebook }) => notebook === id)
-    : -1;
-  return place === -1 ? undefined : `number ${place + 1} in line`;
+  if (!isNotebookStalled(state) || cell?.waitsFor === undefined) return undefined;
+  const { waitsFor, rule } = cell;
+  if (isHostWaitCause(waitsFor)) return HOST_WAIT_TEXTS[waitsFor];
+  const place = waitsFor === 'no-host' ? -1 : waiting.indexOf(id);
+  const why = place === -1 ? waitCauseText(waitsFor) : `number ${place + 1} in line`;
+  const more = rule === undefined ? '' : cellWaitText({ cause: rule }, gbText, 'other');
+  return more === '' ? why : `${why}. ${more}`;
 }
 
 /** A problem to show in the dashboard's health summary, with advice on how to fix it. */

@@ -1,18 +1,7 @@
 import { useState } from 'preact/hooks';
-import { reasonText } from '../core/delay-reasons.ts';
-import { isNotebookStalled } from '../core/status/notebook-state.ts';
-import { notebookStateText } from '../core/status/state-labels.ts';
-import {
-  cellViewDelayMs,
-  delayReason,
-  notebookDisplayName,
-  STEP_LABELS,
-  waitTimeText,
-  wasAbortedOrRejected,
-} from './display-text.ts';
+import { cellName, largestPartText, notebookDisplayName, waitTimeText } from './display-text.ts';
 import type { LongWait } from './model/chart-types.ts';
 import { chartData, chartSpanMs, selectedCellNumber, selectedNotebookId } from './model/signals.ts';
-import type { CellView } from './model/view-types.ts';
 import { CHART_RANGES, dashboardUrlOf, hasJupyterLab, linkPropsFor } from './routing.ts';
 import { dateTimeText } from './time-format.ts';
 
@@ -52,7 +41,7 @@ export function LongestWaits({ seesAll }: { seesAll: boolean }) {
 }
 
 function Row(wait: LongWait) {
-  const { id, user, cell, waitedMs, at } = wait;
+  const { id, user, cell, waitedMs, largestPart, at } = wait;
   const name = notebookDisplayName(wait);
   const range = CHART_RANGES.find(({ ms }) => ms === chartSpanMs.value)?.key;
   const href = dashboardUrlOf({
@@ -71,19 +60,11 @@ function Row(wait: LongWait) {
       </td>
       <td>
         <a {...linkPropsFor(href)}>
-          {user === '' || name.startsWith(user) ? name : `${user}: ${name}`}, cell {cell.cell}
+          {user === '' || name.startsWith(user) ? name : `${user}: ${name}`}, {cellName(cell)}
         </a>
-        <small>{whyText(cell)}</small>
+        <small>{largestPartText(largestPart, waitedMs)}</small>
       </td>
       <td class="minor help">{dateTimeText(at)}</td>
     </tr>
   );
-}
-
-/** What a cell waits for now, or else the reason for the longer of its delay and its pauses. */
-function whyText(cell: CellView): string {
-  if (cell.state && isNotebookStalled(cell.state)) return notebookStateText(cell.state);
-  const pausedMs = cell.steps.find(({ step }) => step === 'suspended')?.ms ?? 0;
-  if (pausedMs <= cellViewDelayMs(cell)) return delayReason(cell);
-  return wasAbortedOrRejected(cell) ? STEP_LABELS.suspended[1] : reasonText(cell.reason);
 }

@@ -124,7 +124,7 @@ function Facts({ row }: { row: NotebookRow }) {
         {host !== '' && hosts.length > 1 && ` (the last cell ran on ${host})`}
       </dd>
       <dt>{isNotebookStalled(state) || state.is === 'running' ? 'This cell' : 'Each cell'} uses</dt>
-      <dd>{gpus === 0 ? 'no GPU' : gpusText(gpus)}</dd>
+      <dd>{gpus > 0 ? gpusText(gpus) : `no GPU${isNotebookStalled(state) ? ' so far' : ''}`}</dd>
       {size !== '' && (
         <>
           <dt>Saved size</dt>

@@ -16,16 +16,13 @@ import {
   parseJournal,
   whyReplayDiverges,
 } from '../../experiments/fidelity/read-journal.ts';
-import {
-  measuredGpuMemoryOfPart,
-  peakClusterOptions,
-} from '../../experiments/fidelity/recorded-site.ts';
+import { gpuMemoryOfPart, peakClusterOptions } from '../../experiments/fidelity/recorded-site.ts';
 import { readHistoryFromReports } from '../../experiments/fidelity/run-history.ts';
 import { collectStepDurations } from '../../experiments/fidelity/step-duration-samples.ts';
 import { AdminClient } from '../../live/client/admin-client.ts';
 import { findGatewayAddress } from '../../live/client/running-systems.ts';
 import { listJournalFiles } from '../../live/gateway/index.ts';
-import { largestHostOptions } from '../../sim/recorded/gpu-memory.ts';
+import { largestHostOptions, missingGpuMemoryText } from '../../sim/recorded/gpu-memory.ts';
 import { mergeRecordings } from '../../sim/recorded/merge-recordings.ts';
 import {
   recordedWorkToTrace,
@@ -62,11 +59,12 @@ export async function loadRecordedWorkload(
       `${uncertain} run times may belong to another cell: after a failure, a journal of version ` +
         '0.1.0 does not always tell which cell ran',
     );
-  const memories = parts.map((part) =>
-    part.config.gpuSharing === 'managed' && whyReplayDiverges(part) === ''
-      ? measuredGpuMemoryOfPart(part)
-      : undefined,
+  const measured = parts.map(gpuMemoryOfPart);
+  const memories = measured.map(({ memory }) => memory);
+  const lacking = missingGpuMemoryText(
+    measured.flatMap(({ missing }) => (missing ? [missing] : [])),
   );
+  if (lacking !== undefined) printNote(given, lacking);
   const recordings = histories.map((each, at) => ({
     ...each,
     gpuMemoryMb: memories[at]?.sessionMb,
@@ -89,7 +87,7 @@ export async function loadRecordedWorkload(
       ? collectStepDurations(longest)
       : stepSamplesFromHistory(journalPartHistory(longest));
   const fitted = fittedLatencies(samples);
-  const memory = memories[parts.indexOf(longest)];
+  const memory = memories[parts.indexOf(longest)] ?? memories.findLast(Boolean);
   const { gpusPerHost, gpuSizeMb, hostPricePerHour } = longest.config;
   // A site whose hosts describe themselves has no `gpusPerHost`.
   const hosts = [

@@ -184,16 +184,28 @@ export function discardRun(state: SchedulerState, execution: Execution): void {
 }
 
 /**
+ * Ends the run of a cell that will not run again. Unlike `discardRun`, it keeps the time for which
+ * the cell stood still as a suspension.
+ */
+export function cutOffRun(state: SchedulerState, execution: Execution): void {
+  const stoodMs = totalSuspendedMs(execution, state.now);
+  discardRun(state, execution);
+  execution.steps[CELL_STEP_INDEX.lost]! -= stoodMs;
+  execution.steps[CELL_STEP_INDEX.suspended]! += stoodMs;
+}
+
+/**
  * Aborts a run whose process or GPU was lost. With the option `retryAborted` the cell runs again
  * from its start; otherwise the cell is answered with an error.
  */
 export function abortAndRetryRun(state: SchedulerState, execution: Execution): void {
   state.effects.push({ kind: 'abort', execution: execution.slot, ticket: execution.ticket });
-  discardRun(state, execution);
   if (state.config.retryAborted) {
+    discardRun(state, execution);
     recordDelayReason(execution, 'restarted');
     retryExecution(state, execution);
   } else {
+    cutOffRun(state, execution);
     execution.reason = 'aborted-executor-lost';
     answerExecution(state, execution, 'aborted');
   }

@@ -18,7 +18,7 @@ import { markCellDirty } from '../state/dirty-marks.ts';
 import { CELL_STEP_INDEX, type Execution, totalSuspendedMs } from '../state/execution.ts';
 import { gpuUseOf } from '../state/session.ts';
 import { emitFact, type SchedulerState } from '../state/state.ts';
-import { discardRun, endRun, releaseRunContainers } from './begin-and-end-run.ts';
+import { cutOffRun, discardRun, endRun, releaseRunContainers } from './begin-and-end-run.ts';
 import { recordSlowdownFact } from './record-explanation-facts.ts';
 import { answerExecution, recordDelayReason, retryExecution } from './reply-or-retry.ts';
 import { queueRunningCellForGpus } from './suspension.ts';
@@ -117,7 +117,7 @@ export function handleExecutionFailed(state: SchedulerState, event: ExecutionFai
     execution.steps[CELL_STEP_INDEX.lost]! += execution.steps[CELL_STEP_INDEX.run]!;
     execution.steps[CELL_STEP_INDEX.run] = 0;
   } else {
-    discardRun(state, execution);
+    cutOffRun(state, execution);
     releaseRunContainers(state, execution);
   }
   execution.reason = 'aborted-executor-lost';

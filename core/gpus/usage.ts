@@ -220,30 +220,37 @@ function gpusOf(
       holders[gpu]?.set(session, { ...holder, leasedShare: Math.min(1, gpuMillis / 1000) });
     }
   }
-  const type = state.hostTypes[host.type]!;
-  // A live host that has listed no sizes has no real GPUs.
-  const sizesMb = state.site && !type.gpuSizesMb ? [] : gpuSizesOf(state.config, type);
+  const sizesMb = sizesOfGpus(state, host);
   return holders.map((own, gpu) => {
-    const { memoryMb = sizesMb[gpu] ?? 0, outsideMb = 0 } = host.gpus[gpu] ?? {};
+    const { outsideMb = 0 } = host.gpus[gpu] ?? {};
     const outside: GpuHolder = { session: -1, state: 'outside', memoryMb: outsideMb };
     return {
       host: host.id,
       gpu,
-      totalMb: memoryMb,
+      totalMb: sizesMb[gpu]!,
       isExcluded: (host.excludedDevices & (1 << gpu)) !== 0,
       holders: outsideMb > 0 ? [...own.values(), outside] : [...own.values()],
     };
   });
 }
 
+/** The memory of each GPU that the host has; 0 if unknown. */
+export function sizesOfGpus(state: SchedulerState, host: Host): number[] {
+  const type = state.hostTypes[host.type]!;
+  // A live host that has listed no sizes has no real GPUs.
+  const sizesMb = state.site && !type.gpuSizesMb ? [] : gpuSizesOf(state.config, type);
+  const length = installedGpuMillis(host) / 1000;
+  return Array.from({ length }, (_, gpu) => host.gpus[gpu]?.memoryMb ?? sizesMb[gpu] ?? 0);
+}
+
 /** Whether the process has a cell on a shared GPU, and is expected to start CUDA there. */
-function isArriving(state: SchedulerState, proc: TrackedProcess): boolean {
+export function isArriving(state: SchedulerState, proc: TrackedProcess): boolean {
   if (proc.claim === undefined || hasCudaStarted(proc)) return false;
   const cell = state.executions.slots[state.sessions[proc.session]!.active];
   return cell !== undefined && !isLongCellWithoutGpuMemory(state, cell);
 }
 
-function holderOf(
+export function holderOf(
   state: SchedulerState,
   id: number,
   proc: TrackedProcess | undefined,
@@ -267,13 +274,17 @@ function holderOf(
   return { ...holder, state: 'idle', forMs: at - (usedAt === -1 ? session.lastActiveAt : usedAt) };
 }
 
-function isWaiting({ executions, sessions }: SchedulerState, session: number): boolean {
+export function isWaiting({ executions, sessions }: SchedulerState, session: number): boolean {
   const cell = executions.slots[sessions[session]!.active];
   return cell !== undefined && cell.waitingSince !== -1 && cell.need.gpuMillis > 0;
 }
 
 /** A waiting cell, with what it is known to need beyond the memory that it has on GPUs. */
-function waiterOf({ hosts, sessions }: SchedulerState, cell: Execution, at: number): GpuHolder {
+export function waiterOf(
+  { hosts, sessions }: SchedulerState,
+  cell: Execution,
+  at: number,
+): GpuHolder {
   const { id, replicas, gpuUse } = sessions[cell.session]!;
   let proc: TrackedProcess | undefined;
   for (const { host } of replicas)

@@ -4,15 +4,7 @@ import type { SchedulerEvent } from '../events.ts';
 import { CELL_STEP_INDEX, CELL_STEPS } from '../state/execution.ts';
 import { countBits } from '../state/host.ts';
 import { copyVector, type ResourceVector } from '../state/resources.ts';
-import type { CellOrJobOutcome } from '../status/cell-or-job-outcome.ts';
-import {
-  type JournalDecision,
-  type JournalKernelFactsLine,
-  type JournalLine,
-  type JournalSessionLine,
-  type JournalStart,
-  WHOLE_JOB_CELL_NUMBER,
-} from './journal.ts';
+import type { JournalDecision, JournalLine, JournalSessionLine, JournalStart } from './journal.ts';
 import { LegacyCellRunMatcher } from './legacy-cell-run-matcher.ts';
 import {
   anyCellWasSuspended,
@@ -92,7 +84,8 @@ export interface JournalHistory extends RecordedRunHistory {
 }
 
 /**
- * Reconstructs hosts, sessions and cells from one journal part: its `start` line and later `lines`.
+ * Reconstructs hosts, sessions and cells from the events and decisions of a journal part that has
+ * no history lines: its `start` line and later `lines`.
  */
 export function historyOfJournalPart(
   start: JournalStart,
@@ -109,9 +102,6 @@ class PartReader {
   readonly #types: readonly HostType[];
   readonly #names = new Map<number, JournalSessionLine>();
   readonly #hostNames = new Map<number, string>();
-  readonly #kernelLines = new Map<number, JournalKernelFactsLine[]>();
-  /** keyed by session and cell number */
-  readonly #outcomes = new Map<string, CellOrJobOutcome>();
   readonly #hosts = new Map<number, PastHost>();
   readonly #sessions = new Map<number, PastSession>();
   readonly #cells: PastCell[] = [];
@@ -131,10 +121,6 @@ class PartReader {
     for (const line of lines)
       if (line.t === 'session') this.#names.set(line.session, line);
       else if (line.t === 'host') this.#hostNames.set(line.host, line.id);
-      else if (line.t === 'outcome')
-        this.#outcomes.set(`${line.session} ${line.cell}`, line.outcome);
-      else if (line.t === 'kernel' && this.#kernelLines.get(line.session)?.push(line) === undefined)
-        this.#kernelLines.set(line.session, [line]);
     const state: StoredState | undefined = start.snapshot;
     const { slots = [], free = [] } = state?.executions ?? {};
     this.#matcher = start.hasDecisions ? undefined : new LegacyCellRunMatcher(slots.length, free);
@@ -249,9 +235,6 @@ class PartReader {
     this.#open.delete(key);
     cell.endedAt = at;
     cell.status = decision.status;
-    const outcome =
-      this.#outcomes.get(key) ?? this.#outcomes.get(`${cell.session} ${WHOLE_JOB_CELL_NUMBER}`);
-    if (outcome !== undefined) cell.outcome = outcome;
     cell.reason = decision.reason;
     cell.replica = decision.replica;
     cell.attempt = decision.attempts;
@@ -292,7 +275,6 @@ class PartReader {
       gpuType: asked.gpuType,
       isAdopted: named?.isAdopted,
       ...(named?.job && { job: named.job }),
-      kernelLines: this.#kernelLines.get(session),
     });
   }
 

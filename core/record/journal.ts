@@ -6,20 +6,21 @@ import { CELL_STEPS } from '../state/execution.ts';
 import type { SchedulerSnapshot } from '../state/snapshot.ts';
 import type { CellOrJobOutcome } from '../status/cell-or-job-outcome.ts';
 import type { GatewayKernelFacts } from '../status/notebook-state.ts';
+import type { HistoryLine } from './history/lines.ts';
 
 /** Name of an exported journal in a run folder. */
 export const JOURNAL_FILE = 'journal.ndjson';
 /**
- * Version of the journal format. Version 2 added the names of hosts, and version 3
- * the states of kernels and the outcomes of cells.
+ * Version of the journal format. Version 2 added the names of hosts, version 3 the states of
+ * kernels and the outcomes of cells, and version 4 the history lines.
  */
-export const JOURNAL_VERSION = 3;
+export const JOURNAL_VERSION = 4;
 
 /**
- * One line of an exported journal: what a live scheduler was given and what it decided, so that a
- * run can be shown. Each part begins with `start`. A gateway opens one when it starts, and
- * another whenever a part has become large or old; parts that nobody needs any more are removed
- * whole.
+ * One line of an exported journal: what the pages show (`HistoryLine`), or what a live scheduler
+ * was given and decided, so that a decision can be explained. Each part begins with `start`. A
+ * gateway opens one when it starts, and another whenever a part has become large or old; parts that
+ * nobody needs any more are removed whole.
  */
 export type JournalLine =
   | JournalStart
@@ -28,7 +29,8 @@ export type JournalLine =
   | JournalHostIdLine
   | JournalKernelFactsLine
   | JournalOutcome
-  | JournalEffectsHash;
+  | JournalEffectsHash
+  | HistoryLine;
 
 /**
  * The first line of each part of a journal, with the settings and state needed to replay that part.
@@ -145,6 +147,8 @@ export interface JournalOutcome {
   cell: number;
   at: number;
   outcome: CellOrJobOutcome;
+  /** the number beside the cell in its notebook; absent if it has none, and before version 4 */
+  count?: number | undefined;
 }
 
 export const WHOLE_JOB_CELL_NUMBER = -1;

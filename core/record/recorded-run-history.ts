@@ -2,9 +2,7 @@ import type { Config } from '../config/options.ts';
 import type { RecordedJob } from '../jobs/recorded-job.ts';
 import { CELL_STEP_INDEX, CELL_STEPS } from '../state/execution.ts';
 import type { ResourceVector } from '../state/resources.ts';
-import type { CellOrJobOutcome } from '../status/cell-or-job-outcome.ts';
 import type { FinishedExecution } from './cells-csv-row.ts';
-import type { JournalKernelFactsLine } from './journal.ts';
 
 /**
  * The history of a run, as recorded in a run folder or a journal part. Reading it needs no
@@ -41,18 +39,6 @@ export interface RecordedRunHistory {
   readonly isSimulated?: boolean | undefined;
 }
 
-/**
- * A stretch of history that `nbos view` sends to the page instead of journal lines. Never stored.
- */
-export interface HistoryViewMessage {
-  readonly t: 'record';
-  /**
-   * a notice that tells the user why stored history is shown instead of a replay, and what it lacks
-   */
-  readonly note: string;
-  readonly history: RecordedRunHistory & { readonly cells: readonly PastCell[] };
-}
-
 export interface PastHost {
   readonly host: number;
   readonly name: string;
@@ -83,8 +69,6 @@ export interface PastSession {
   /** see `JournalSessionLine` */
   readonly isAdopted?: boolean | undefined;
   readonly job?: RecordedJob | undefined;
-  /** the journal's lines on the kernel's state and hosts, oldest first; absent before version 3 */
-  readonly kernelLines?: readonly JournalKernelFactsLine[] | undefined;
 }
 
 /**
@@ -100,8 +84,6 @@ export interface PastCell extends FinishedExecution {
   status: 'completed' | 'aborted' | 'rejected' | 'unfinished' | 'unknown';
   /** when the cell was answered, in ms on the run's clock; -1 if no answer was recorded */
   endedAt: number;
-  /** how the cell's code or job has ended; only journals since version 3 have that */
-  outcome?: CellOrJobOutcome;
   /** the run time without slowdown by neighbours or hosts, which only a run's reports have */
   readonly durationMs?: number;
 }
@@ -193,7 +175,7 @@ export function notReplayedText(
   why: string,
   { missing }: Pick<RecordedRunHistory, 'missing'>,
 ): string {
-  return `From the record alone, because ${why}. ${missing}`;
+  return `From the record alone, because ${why}. ${missing}`.trimEnd();
 }
 
 /** Facts about a run that the page shows beside its history. */

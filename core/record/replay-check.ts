@@ -7,6 +7,8 @@ import {
 } from './journal.ts';
 
 export const REPLAY_DIVERGED_TEXT = "this version's scheduler does not reproduce the run";
+export const NO_CONFIRMING_HASH_TEXT =
+  'the journal ends without a hash that could confirm a repetition';
 
 /** A hash check that is left to the caller, because core cannot compute SHA-256. */
 export interface PendingHashCheck {
@@ -38,7 +40,6 @@ export function compareReplayWithJournal(
     if (start.hasDecisions && !matchesRecordedDecisions(line, effects)) return REPLAY_DIVERGED_TEXT;
     texts.push(effectsTextForHash(effects));
   }
-  if (!start.hasDecisions && (last?.events ?? 0) < texts.length)
-    return 'the journal ends without a hash that could confirm a repetition';
+  if (!start.hasDecisions && (last?.events ?? 0) < texts.length) return NO_CONFIRMING_HASH_TEXT;
   return last && { text: texts.slice(0, last.events).join(''), hash: last.hash };
 }

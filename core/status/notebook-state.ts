@@ -1,6 +1,7 @@
 import { type Execution, type ExecutionStage, gotGpusMidRun } from '../state/execution.ts';
 import { canKernelRunCell, type Session } from '../state/session.ts';
 import type { SchedulerState } from '../state/state.ts';
+import type { HostWaitCause } from './wait-causes.ts';
 
 /**
  * What a notebook or job is doing. The toolbar, the pages and `nbos status` all show the result of
@@ -26,6 +27,8 @@ export type WaitingFor =
   /** its kernel is starting, waking, moving, or busy with its variables */
   | 'kernel'
   | 'host'
+  /** no host is in service, as when the only one is drained */
+  | 'any-host'
   /** too few of the kernel's replicas answer */
   | 'replicas'
   /** a job that has not asked the scheduler yet, as behind its user's earlier jobs */
@@ -53,6 +56,10 @@ export interface GatewayKernelFacts {
   readonly cell?: {
     readonly number: number;
     readonly stage: 'queued' | 'preparing' | 'making-room' | 'running';
+    /** what the host does in the stage `preparing`, if it has said so */
+    readonly cause?: HostWaitCause;
+    /** the number beside the cell in its notebook, once it has one */
+    readonly count?: number;
   };
   /** its host reports that the process's GPU memory is in RAM */
   readonly isParked?: true;
@@ -66,6 +73,8 @@ export interface SchedulerCellStatus {
   readonly hasGpus: boolean;
   /** why the cell's code stands still, from the request to suspend it until it has resumed */
   readonly pause?: 'memory' | 'gpus' | 'other-work';
+  /** set if no host is in service */
+  readonly lacksHosts?: true;
 }
 
 export function notebookState(
@@ -92,7 +101,7 @@ export function cellState(
   scheduled: SchedulerCellStatus,
   known: GatewayKernelFacts['cell'],
 ): NotebookState {
-  const { number, stage, hasGpus, pause } = scheduled;
+  const { number, stage, hasGpus, pause, lacksHosts } = scheduled;
   if (pause !== undefined) return pause === 'other-work' ? { is: 'suspended' } : waiting(pause);
   switch (stage) {
     case 'new':
@@ -100,6 +109,7 @@ export function cellState(
     case 'container-wait':
       return waiting('kernel');
     case 'gpu-wait':
+      if (lacksHosts) return waiting('any-host');
       return waiting(hasGpus ? 'gpus' : 'room');
     case 'quota-wait':
       return waiting('quota');
@@ -140,7 +150,8 @@ export function activeCellStatus(
   session: number,
 ): SchedulerCellStatus | undefined {
   const execution = state.executions.slots[state.sessions[session]?.active ?? -1];
-  return execution && schedulerCellStatusOf(execution);
+  const status = execution && schedulerCellStatusOf(execution);
+  return status && state.up.length === 0 ? { ...status, lacksHosts: true } : status;
 }
 
 /**

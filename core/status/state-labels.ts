@@ -26,6 +26,7 @@ export const WAITING_FOR_LABELS: Readonly<Record<WaitingFor, string>> = {
   memory: 'GPU memory',
   kernel: 'its kernel',
   host: 'its host',
+  'any-host': 'a host',
   replicas: 'its replicas',
   turn: 'its turn',
 };

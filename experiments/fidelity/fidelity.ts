@@ -1,6 +1,7 @@
 import type { PartialConfig } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
 import { unitOf } from '../../core/record/columns.ts';
+import { hasHistoryLines } from '../../core/record/history/convert-old-part.ts';
 import {
   formatMeasure,
   isLowerBoundMeasure,
@@ -8,7 +9,7 @@ import {
   type Measure,
 } from '../../sim/record/measures.ts';
 import type { RunSummary } from '../../sim/record/summary.ts';
-import type { MeasuredGpuMemory } from '../../sim/recorded/gpu-memory.ts';
+import { type MeasuredGpuMemory, missingGpuMemoryText } from '../../sim/recorded/gpu-memory.ts';
 import { mergeRecordings, type RecordedWork } from '../../sim/recorded/merge-recordings.ts';
 import {
   recordedWorkToTrace,
@@ -34,11 +35,7 @@ import {
   readJournal,
   whyReplayDiverges,
 } from './read-journal.ts';
-import {
-  capReplicasToFittingHosts,
-  measuredGpuMemoryOfPart,
-  peakClusterOptions,
-} from './recorded-site.ts';
+import { capReplicasToFittingHosts, gpuMemoryOfPart, peakClusterOptions } from './recorded-site.ts';
 import { readHistoryFromReports } from './run-history.ts';
 import { collectStepDurations, type StepDurationSamples } from './step-duration-samples.ts';
 import { summarizeLiveRun } from './write-run.ts';
@@ -133,10 +130,10 @@ export async function measureFidelity(
  */
 export async function loadLiveWhatIfBasis(folder: string): Promise<WhatIfBasis> {
   const live = await readLiveRun(folder);
-  const { part, trace, measured } = live;
+  const { part, trace, measured, note } = live;
   const options = optionsOf(live, fittedLatencies(measured.samples()));
   const { policy, epochMs } = part.start;
-  return { trace, options, policy, epochMs, recorded: measured.summary() };
+  return { trace, options, policy, epochMs, recorded: measured.summary(), ...(note && { note }) };
 }
 
 /** A live run, with its workload as the simulator's input. */
@@ -147,6 +144,8 @@ interface LiveRun extends TraceWithOptions {
   readonly measured: Measured;
   readonly memory: MeasuredGpuMemory | undefined;
   readonly warnings: readonly string[];
+  /** says for which period the journal has no GPU memory; it is among the warnings too */
+  readonly note: string | undefined;
   /** the sessions of the site that a replay has not played; they compete, but are not measured */
   readonly otherSessions: readonly number[];
 }
@@ -156,8 +155,9 @@ async function readLiveRun(folder: string): Promise<LiveRun> {
   const { part } = joinLastRunParts(await readJournal(folder));
   const name = folder.split('/').filter(Boolean).at(-1) ?? 'live';
   const why = whyReplayDiverges(part);
-  const memory = why === '' ? measuredGpuMemoryOfPart(part) : undefined;
-  const measured = why === '' ? repeated(part, name, memory) : await recorded(folder, part);
+  const { memory, missing } = gpuMemoryOfPart(part);
+  const note = missingGpuMemoryText(missing ? [missing] : []);
+  const measured = why === '' ? repeated(part, name, memory) : await recorded(folder, part, memory);
   const workload = recordedWorkToTrace(measured.work, name);
   if (workload === undefined)
     throw new NbosError('trace-empty', `${folder}: nobody ran a cell`, 'Replay a trace first.');
@@ -177,7 +177,8 @@ async function readLiveRun(folder: string): Promise<LiveRun> {
     why,
     measured,
     memory,
-    warnings,
+    warnings: note === undefined ? warnings : [...warnings, note],
+    note,
     otherSessions,
   };
 }
@@ -209,11 +210,16 @@ function repeated(
   };
 }
 
-async function recorded(folder: string, part: JournalPart): Promise<Measured> {
+async function recorded(
+  folder: string,
+  part: JournalPart,
+  memory: MeasuredGpuMemory | undefined,
+): Promise<Measured> {
   const reports = await readHistoryFromReports(folder);
-  const history = reports.hasCells && reports.hosts.length > 0 ? reports : journalPartHistory(part);
+  const readsReports = !hasHistoryLines(part.start) && reports.hasCells && reports.hosts.length > 0;
+  const history = readsReports ? reports : journalPartHistory(part);
   return {
-    work: mergeRecordings([history]),
+    work: mergeRecordings([{ ...history, gpuMemoryMb: memory?.sessionMb }]),
     summary: (counts) =>
       (counts === undefined ? reports.summary : undefined) ?? summaryFromHistory(history, counts),
     samples: (counts) => stepSamplesFromHistory(history, counts),

@@ -8,6 +8,14 @@ import { NbosError } from '../../core/errors.ts';
 import type { SchedulerEvent } from '../../core/events.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import {
+  convertOldPart,
+  hasHistoryLines,
+  withoutPauses,
+} from '../../core/record/history/convert-old-part.ts';
+import { HISTORY_LINE_KINDS } from '../../core/record/history/lines.ts';
+import type { HistoryReader } from '../../core/record/history/reader.ts';
+import { readHistory, runRecordOf } from '../../core/record/history/run-record.ts';
+import {
   effectsTextForHash,
   JOURNAL_FILE,
   JOURNAL_VERSION,
@@ -97,12 +105,15 @@ interface Mutable extends JournalPart {
   readonly hashes: JournalEffectsHash[];
 }
 
+const LINE_KINDS = new Set<JournalLine['t']>([
+  ...(['start', 'event', 'session', 'host', 'kernel', 'outcome', 'effects'] as const),
+  ...HISTORY_LINE_KINDS,
+]);
+
 function lineOf(row: string): JournalLine | undefined {
   try {
     const line = JSON.parse(row) as JournalLine;
-    return ['start', 'event', 'session', 'host', 'kernel', 'outcome', 'effects'].includes(line?.t)
-      ? line
-      : undefined;
+    return LINE_KINDS.has(line?.t) ? line : undefined;
   } catch {
     return undefined;
   }
@@ -142,9 +153,27 @@ export function journalPartPolicy({ policy }: JournalPart): Policy {
   return policy;
 }
 
+/** The lines of a part, with history lines. A part of an earlier release is converted. */
+export function linesWithHistory({ start, lines, policy }: JournalPart): readonly JournalLine[] {
+  if (hasHistoryLines(start)) return lines;
+  const decider = policy instanceof NbosError ? unloadablePolicyText(policy) : policy;
+  return withoutPauses(convertOldPart({ start, lines, policy: decider }, createHash('sha256')));
+}
+
+function unloadablePolicyText({ message }: NbosError): string {
+  return `its policy cannot be loaded (${message})`;
+}
+
+/** What the pages would show of a part at its end. */
+export function readPartHistory(part: JournalPart): HistoryReader {
+  return readHistory(linesWithHistory(part));
+}
+
 /** Reads the hosts, sessions and cells from a journal part, without running the scheduler. */
 export function journalPartHistory({ start, lines }: JournalPart): JournalHistory {
-  return historyOfJournalPart(start, lines);
+  return hasHistoryLines(start)
+    ? { ...runRecordOf(start, readHistory(lines)), uncertain: 0 }
+    : historyOfJournalPart(start, lines);
 }
 
 /**
@@ -152,8 +181,7 @@ export function journalPartHistory({ start, lines }: JournalPart): JournalHistor
  * else the reason why not. `replayJournalPart` describes the live run only if this returns ''.
  */
 export function whyReplayDiverges(part: JournalPart): string {
-  if (part.policy instanceof NbosError)
-    return `its policy cannot be loaded (${part.policy.message})`;
+  if (part.policy instanceof NbosError) return unloadablePolicyText(part.policy);
   try {
     const core = coreOf(part, {});
     const left = compareReplayWithJournal(part.start, part.lines, ({ event }) => core.step(event));
@@ -175,7 +203,8 @@ function coreOf(part: JournalPart, options: SchedulerOptions): SchedulerCore {
 
 /**
  * Joins the last sections that one gateway has written, since a long run fills several files.
- * Returns only the very last if this scheduler does not repeat them all, as after lost events.
+ * Returns only the very last if lines were lost between them, or if they lack history lines and
+ * this scheduler does not repeat them all.
  */
 export function joinLastRunParts(parts: readonly JournalPart[]): {
   part: JournalPart;
@@ -197,7 +226,15 @@ export function joinLastRunParts(parts: readonly JournalPart[]): {
     sessions: new Map(own.flatMap(({ sessions }) => [...sessions])),
     hosts: new Map(own.flatMap(({ hosts }) => [...hosts])),
   };
-  return own.length > 1 && [...own, joined].every((each) => whyReplayDiverges(each) === '')
+  // A gateway begins a section right after the last event of the one before, and ends that one
+  // with a hash unless a write error has cut it off.
+  const continues = ({ start }: JournalPart, before: JournalPart): boolean =>
+    before.lines.at(-1)?.t === 'effects' && before.events.at(-1)?.at === start.snapshot?.now;
+  const isComplete = (): boolean =>
+    hasHistoryLines(last.start)
+      ? own.slice(1).every((each, at) => continues(each, own[at]!))
+      : [...own, joined].every((each) => whyReplayDiverges(each) === '');
+  return own.length > 1 && isComplete()
     ? { part: joined, isWhole: first === 0 }
     : { part: last, isWhole: parts.length === 1 };
 }

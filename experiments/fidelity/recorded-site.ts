@@ -1,8 +1,12 @@
 import { hostTypesOf } from '../../core/config/config.ts';
 import type { HostType, PartialConfig } from '../../core/config/options.ts';
-import { GpuMemoryCollector, type MeasuredGpuMemory } from '../../sim/recorded/gpu-memory.ts';
+import {
+  lacksGpuMemory,
+  type MeasuredGpuMemory,
+  measuredGpuMemoryOf,
+} from '../../sim/recorded/gpu-memory.ts';
 import type { Trace } from '../../traces/native/trace.ts';
-import { type JournalPart, replayJournalPart } from './read-journal.ts';
+import { type JournalPart, readPartHistory } from './read-journal.ts';
 
 /** Reads from a live run's journal which hosts it had, and how much GPU memory was used. */
 
@@ -51,19 +55,16 @@ export function capReplicasToFittingHosts(
   return { ...cluster, replicas: Math.max(1, Math.min(replicas, fitting)) };
 }
 
-/**
- * Reads the GPU memory that a live run used; undefined if it had no shared GPU. Replaying the
- * journal must reproduce the run's decisions.
- */
-export function measuredGpuMemoryOfPart(part: JournalPart): MeasuredGpuMemory | undefined {
-  if (part.config.gpuSharing !== 'managed') return undefined;
-  let memory: GpuMemoryCollector | undefined;
-  replayJournalPart(part, {
-    watch: (state) => {
-      memory = new GpuMemoryCollector(state);
-    },
-    before: () => undefined,
-    after: (event) => memory?.after(event),
-  });
-  return memory?.measured();
+/** The GPU memory that a journal part has recorded, or the period for which it has none. */
+export function gpuMemoryOfPart(part: JournalPart): {
+  memory?: MeasuredGpuMemory | undefined;
+  /** the period without GPU memory, in ms since the epoch */
+  missing?: readonly [fromMs: number, untilMs: number];
+} {
+  const { config, start } = part;
+  if (config.gpuSharing !== 'managed') return {};
+  const history = readPartHistory(part);
+  return lacksGpuMemory(history, config)
+    ? { missing: [start.epochMs + history.fromMs, start.epochMs + history.at] }
+    : { memory: measuredGpuMemoryOf(history, config) };
 }

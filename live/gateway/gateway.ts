@@ -50,6 +50,7 @@ import type { LeaderElection } from './leadership/leader-election.ts';
 import { GATEWAY_LIMITS, type GatewayLimits } from './limits.ts';
 import { createCellLogger } from './record/cell-log.ts';
 import { DiskSpaceMonitor } from './record/disk-monitor.ts';
+import { DriverMemoryRecorder } from './record/driver-memory-recorder.ts';
 import { HostLogCollector, type HostLogsOptions } from './record/host-logs.ts';
 import { registerJobAndHostMetrics } from './record/job-and-host-metrics.ts';
 import { JournalRecorder } from './record/journal.ts';
@@ -653,6 +654,7 @@ function recordingOf(
     limits,
   });
   const facts = new KernelFactsRecorder({ loop, table, states: controlPlane.states, journal });
+  const driverMemory = new DriverMemoryRecorder({ loop, table, hosts, journal });
   const record = new RunReportWriter({ folder, policy, version, loop, log });
   const registry = new Registry();
   const metrics = registerGatewayMetrics({ registry, loop, table, hosts, refused });
@@ -674,9 +676,12 @@ function recordingOf(
       controlPlane.quotas.observe,
       createCellLogger(table, hosts, log),
     ],
-    tick: () => facts.tick(),
-    ended: (session, cell, outcome, owner) =>
-      journal.outcome({ session, cell, at: loop.now(), outcome }, owner),
+    tick: () => {
+      facts.tick();
+      driverMemory.tick();
+    },
+    ended: (session, cell, outcome, { owner, count }) =>
+      journal.outcome({ session, cell, at: loop.now(), outcome, count }, owner),
     named: (kernel) => {
       const { id, session, meta } = kernel;
       const { path, name } = meta;

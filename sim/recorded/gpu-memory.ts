@@ -1,7 +1,5 @@
-import type { HostType, PartialConfig } from '../../core/config/options.ts';
-import type { SchedulerEvent } from '../../core/events.ts';
-import { isShareable } from '../../core/state/gpu.ts';
-import type { SchedulerState } from '../../core/state/state.ts';
+import type { Config, HostType, PartialConfig } from '../../core/config/options.ts';
+import type { HistoryReader } from '../../core/record/history/reader.ts';
 
 /** What hosts measured during a run in which cells could share GPUs. */
 export interface MeasuredGpuMemory {
@@ -11,41 +9,48 @@ export interface MeasuredGpuMemory {
   readonly config: PartialConfig;
 }
 
-/** Collects the GPU memory that hosts measured, while a journal is replayed. */
-export class GpuMemoryCollector {
-  readonly #state: SchedulerState;
-  readonly #sessionMb = new Map<number, number>();
+/** The GPU memory that a journal part has recorded; undefined if the run had no shared GPU. */
+export function measuredGpuMemoryOf(
+  history: HistoryReader,
+  { gpuSharing, parkedMb }: Config,
+): MeasuredGpuMemory | undefined {
+  const hosts = [...history.hosts.values()].filter(({ hasSharedGpus }) => hasSharedGpus);
+  if (gpuSharing !== 'managed' || hosts.length === 0) return undefined;
+  const sessionMb = new Map<number, number>();
+  for (const [session, { peakMb }] of history.notebooks)
+    if (peakMb !== -1) sessionMb.set(session, peakMb);
+  const contextsMb = hosts.flatMap(({ contextMb }) => contextMb || []);
+  const parkableMb = hosts.flatMap(({ parkableMb: mb }) => (mb === -1 ? [] : mb));
+  const config: PartialConfig = {
+    modelSizesFrom: 'trace',
+    ...(contextsMb.length > 0 && { gpuContextMb: Math.min(...contextsMb) }),
+    ...(sessionMb.size === 0 && { gpuContextMb: 0 }),
+    ...(parkedMb < 0 && parkableMb.length > 0 && { parkedMb: Math.min(...parkableMb) }),
+  };
+  return { sessionMb, config };
+}
 
-  constructor(state: SchedulerState) {
-    this.#state = state;
-  }
+/** Whether cells shared GPUs in a journal part, but its record has nothing of their memory. */
+export function lacksGpuMemory({ source }: HistoryReader, { gpuSharing }: Config): boolean {
+  return gpuSharing === 'managed' && source?.note !== undefined;
+}
 
-  /** Call it after the scheduler has handled each event. */
-  after(event: SchedulerEvent): void {
-    if (event.kind !== 'cards-kept' || event.kept === undefined) return;
-    const session = this.#state.containers.get(event.container)?.session ?? -1;
-    const { keptMb, cards } = event.kept;
-    const mb = Math.ceil(keptMb / Math.max(1, cards.length));
-    this.#sessionMb.set(session, Math.max(this.#sessionMb.get(session) ?? 0, mb));
-  }
-
-  /** The measurements so far; undefined if the run had no shared GPU. */
-  measured(): MeasuredGpuMemory | undefined {
-    const { gpuSharing, parkedMb } = this.#state.config;
-    const hosts = this.#state.hosts.filter(({ gpus }) => gpus.some(isShareable));
-    if (gpuSharing !== 'managed' || hosts.length === 0) return undefined;
-    const contextsMb = hosts.flatMap(({ gpus }) =>
-      gpus.flatMap(({ contextMb }) => contextMb || []),
-    );
-    const parkableMb = hosts.flatMap((host) => host.parkableMb ?? []);
-    const config: PartialConfig = {
-      modelSizesFrom: 'trace',
-      ...(contextsMb.length > 0 && { gpuContextMb: Math.min(...contextsMb) }),
-      ...(this.#sessionMb.size === 0 && { gpuContextMb: 0 }),
-      ...(parkedMb < 0 && parkableMb.length > 0 && { parkedMb: Math.min(...parkableMb) }),
-    };
-    return { sessionMb: this.#sessionMb, config };
-  }
+/**
+ * Tells the user which period has no GPU memory; undefined if there is none. `periods` are those of
+ * the journal parts without it, in ms since the epoch.
+ */
+export function missingGpuMemoryText(
+  periods: readonly (readonly [fromMs: number, untilMs: number])[],
+): string | undefined {
+  if (periods.length === 0) return undefined;
+  const minutes = new Intl.DateTimeFormat('sv', {
+    timeZone: 'UTC',
+    dateStyle: 'short',
+    timeStyle: 'short',
+  });
+  const from = minutes.format(Math.min(...periods.flat()));
+  const until = minutes.format(Math.max(...periods.flat()));
+  return `an earlier release recorded no GPU memory between ${from} and ${until} UTC, so the simulation lacks the sizes of the notebooks that ran only then`;
 }
 
 /** Options for a cluster of hosts like the largest of these; none if there is no host. */

@@ -18,7 +18,7 @@ export interface Recording {
   readonly untilMs: number;
   readonly sessions: readonly PastSession[];
   readonly cells: Iterable<CellRecord>;
-  /** by session number, as `GpuMemoryCollector` measures it; undefined if no GPU was shared */
+  /** by session number, as `measuredGpuMemoryOf` gives it; undefined if no GPU was shared */
   readonly gpuMemoryMb?: ReadonlyMap<number, number> | undefined;
 }
 

@@ -1,4 +1,4 @@
-import { cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
@@ -11,9 +11,10 @@ import { CELL_STEP_INDEX, startDelayMs } from '../../core/state/execution.ts';
 import { readHistoryFromReports } from '../../experiments/fidelity/run-history.ts';
 import { writeRecordedRun } from '../../experiments/fidelity/write-run.ts';
 import { listJournalFiles } from '../../live/gateway/record/journal-files.ts';
+import { OldJournalParts } from '../../live/gateway/record/old-journal-parts.ts';
 import { readReport } from '../../traces/runs/run-folder.ts';
 import { dataFile } from '../traces/scratch.ts';
-import { followed } from '../web/followed.ts';
+import { followed, followedFolder, linesIn } from '../web/followed.ts';
 import { nbosHere, works } from './here.ts';
 import { inFolder } from './nbos.ts';
 
@@ -88,13 +89,7 @@ async function viewed(run: string, isLive: boolean, trace?: string) {
     await (isLive
       ? writeRecordedJournal(folder, run)
       : writeSimulatedJournal({ quiet: true, trace }, folder, run));
-    const parts = listJournalFiles(folder).map(({ name, fromMs }) => {
-      const rows = readFileSync(join(folder, `${name}.ndjson`), 'utf8')
-        .trimEnd()
-        .split('\n');
-      return { name, fromMs, lines: rows.map((row) => JSON.parse(row)) };
-    });
-    page = await followed(parts);
+    page = await followedFolder(folder);
   });
   return page!;
 }
@@ -210,32 +205,54 @@ for (const release of RELEASES) {
     }));
 }
 
-test('9af94fa: the dashboard reads journal parts even if a snapshot cannot be restored', async () => {
-  const folder = dataFile('releases/9af94fa/recorded-parts');
-  assert.ok(readdirSync(folder).length > 1);
-  const { summary } = await readHistoryFromReports(dataFile('releases/9af94fa/recorded-live'));
-  const parts = listJournalFiles(folder).map(({ name, fromMs }) => {
-    const text = readFileSync(join(folder, `${name}.ndjson`), 'utf8')
-      .replace('"snapshot":{"version":2', '"snapshot":{"version":0')
-      .trimEnd();
-    return { name, fromMs, lines: text.split('\n').map((row) => JSON.parse(row)) };
+test('9af94fa: the dashboard reads journal parts even if a snapshot cannot be restored', () =>
+  inFolder(async (dir) => {
+    const folder = copied(dir, '9af94fa', 'parts');
+    const files = listJournalFiles(folder);
+    assert.ok(files.length > 1);
+    edit(
+      join(folder, `${files[1]!.name}.ndjson`),
+      /"snapshot":\{"version":2/,
+      '"snapshot":{"version":0',
+    );
+    const { summary } = await readHistoryFromReports(dataFile('releases/9af94fa/recorded-live'));
+    const { chart, at } = await servedByGateway(folder);
+    assert.is(chart.totals.cells, 15);
+    assert.ok(
+      Math.abs(chart.totals.delay * 1000 - Number(summary!['delay_mean_ms'])) < START_SLACK_MS,
+    );
+    const view = await at(files[1]!.fromMs);
+    assert.match(view.note, OTHERWISE);
+    assert.equal(view.hosts.map(({ id }) => id).sort(), ['h1', 'h2', 'h3', 'h4']);
+    assert.is(view.notebooks.length, 5);
+  }));
+
+/** The page, given the parts of an earlier release as a gateway converts them. */
+async function servedByGateway(folder: string) {
+  const old = new OldJournalParts(folder);
+  const parts = listJournalFiles(folder).map(async ({ name, fromMs }) => ({
+    name,
+    fromMs,
+    lines: linesIn((await old.converted(name)).join('')),
+  }));
+  return followed(await Promise.all(parts));
+}
+
+for (const release of RELEASES.slice(2))
+  test(`${release}: the dashboard shows every cell of the journal's parts`, async () => {
+    const { chart, at } = await servedByGateway(dataFile(`releases/${release}/recorded-parts`));
+    const run = dataFile(`releases/${release}/recorded-live`);
+    const { summary, epochMs } = await readHistoryFromReports(run);
+    assert.is(chart.totals.cells, summary!['completed']);
+    assert.ok(Math.abs(chart.totals.delay * 1000 - Number(summary!['delay_mean_ms'])) < 0.01);
+    const { session, cell, delayMs, startedAt } = await slowest(run);
+    const longest = chart.waits.find(({ path }) => path.match(`\\b${session}\\b`))!;
+    assert.equal([longest.cell.cell, longest.waitedMs], [cell, delayMs]);
+    const stateAt = async (moment: number) =>
+      (await at(moment)).notebooks.find(({ id }) => id === longest.id)!.state.is;
+    assert.is(await stateAt(longest.at), 'waiting');
+    assert.is(await stateAt(epochMs + startedAt + 1_000), 'running');
   });
-  // The gateway has been started again since.
-  const epochMs = parts.at(-1)!.fromMs + 600_000;
-  const start = { ...parts[0]!.lines[0], epochMs };
-  const { chart, at } = await followed([
-    ...parts,
-    { name: 'now', fromMs: epochMs, lines: [start] },
-  ]);
-  assert.is(chart.totals.cells, 15);
-  assert.ok(
-    Math.abs(chart.totals.delay * 1000 - Number(summary!['delay_mean_ms'])) < START_SLACK_MS,
-  );
-  const view = await at(parts[1]!.fromMs);
-  assert.match(view.note, OTHERWISE);
-  assert.equal(view.hosts.map(({ id }) => id).sort(), ['h1', 'h2', 'h3', 'h4']);
-  assert.is(view.notebooks.length, 5);
-});
 
 test('explain re-simulates a run of this version, with or without cells.csv', () =>
   inFolder(async (dir) => {

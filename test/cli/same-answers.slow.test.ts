@@ -4,7 +4,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { loadSimulatedWhatIfBasis } from '../../cli/simulate/recorded-workload.ts';
 import { POLICIES } from '../../core/policies/index.ts';
-import type { JournalLine, JournalStart } from '../../core/record/journal.ts';
+import type { JournalStart } from '../../core/record/journal.ts';
 import { defaultResourcesForGpus } from '../../core/state/resources.ts';
 import { loadLiveWhatIfBasis, measureFidelity } from '../../experiments/fidelity/fidelity.ts';
 import { writeRecordedRun } from '../../experiments/fidelity/write-run.ts';
@@ -13,10 +13,10 @@ import { basisFromJson, basisToJson, type WhatIfBasis } from '../../sim/recorded
 import type { Trace } from '../../traces/native/trace.ts';
 import { TraceBuilder } from '../../traces/native/trace-builder.ts';
 import { writeNativeTrace } from '../../traces/native/writer.ts';
-import { replayedJournalPart } from '../../web/model/journal-part.ts';
+import { LoadedJournalPart } from '../../web/model/journal-part.ts';
 import { simulateWhatIf, whatIfBasisOfJournal } from '../../web/model/what-if.ts';
 import { Dice } from '../core/random-run.ts';
-import { recordedJournal } from '../experiments/recorded-journal.ts';
+import { journalWithHistory, recordedJournal } from '../experiments/recorded-journal.ts';
 import { seedCount, seedsWith } from '../support/seeds.ts';
 import { scratchFolder } from '../traces/scratch.ts';
 import { works } from './here.ts';
@@ -129,12 +129,9 @@ for (const seed of seedsWith(seedCount(12), [])) {
     const { simulated } = await measureFidelity(folder, { seeds: 1 });
     assert.equal((await onPage(basis, policy, 0)).changed, summaryAsJson(simulated));
 
-    const [start, ...lines] = journal
-      .trimEnd()
-      .split('\n')
-      .map((line) => JSON.parse(line));
-    const part = replayedJournalPart(start as JournalStart);
-    for (const line of lines as JournalLine[]) part.take(line);
+    const [start, ...lines] = journalWithHistory(journal);
+    const part = new LoadedJournalPart(start as JournalStart);
+    for (const line of lines) part.take(line);
     const { trace } = whatIfBasisOfJournal([part.stretch()], part.epochMs, part)!;
     assert.is(trace.hash, basis.trace.hash, "the dashboard's trace");
   });

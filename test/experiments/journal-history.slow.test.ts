@@ -7,6 +7,7 @@ import { REPLAY_DIVERGED_TEXT } from '../../core/record/replay-check.ts';
 import { CELL_STEP_INDEX, startDelayMs } from '../../core/state/execution.ts';
 import {
   journalPartHistory,
+  linesWithHistory,
   parseJournal,
   replayJournalPart,
   whyReplayDiverges,
@@ -92,12 +93,11 @@ test('whyReplayDiverges accepts a replay only if every event is confirmed', asyn
 
 test('the dashboard falls back to the record for a journal part that cannot be replayed', async () => {
   const { start, lines, config } = await partOf('notebookos', {}, true);
-  const epochMs = start.epochMs + 1_000 * 3_600_000;
   const shown = async (earlier: typeof start) => {
-    const { at } = await followed([
-      { name: 'before', fromMs: start.epochMs, lines: [earlier, ...lines] },
-      { name: 'now', fromMs: epochMs, lines: [{ ...start, epochMs }] },
-    ]);
+    const text = [earlier, ...lines].map((line) => JSON.stringify(line)).join('\n');
+    const [part] = await parseJournal(text, 'j');
+    const converted = [earlier, ...linesWithHistory(part!)];
+    const { at } = await followed([{ name: 'a', fromMs: start.epochMs, lines: converted }]);
     const { note, totals, hosts, gpuUsage } = await at(start.epochMs + 6 * 3_600_000);
     const held = hosts.map(
       ({ id }) =>

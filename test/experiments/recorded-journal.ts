@@ -2,10 +2,13 @@ import { createHash } from 'node:crypto';
 import type { PartialConfig } from '../../core/config/options.ts';
 import type { SchedulerEffect } from '../../core/effects.ts';
 import { POLICIES } from '../../core/policies/index.ts';
+import { convertOldPart, withoutPauses } from '../../core/record/history/convert-old-part.ts';
 import {
   buildJournalEventLine,
   effectsTextForHash,
+  JOURNAL_VERSION,
   type JournalLine,
+  type JournalStart,
 } from '../../core/record/journal.ts';
 import { SimulationEngine } from '../../sim/engine.ts';
 import { buildRunConfig } from '../../sim/policy-file.ts';
@@ -62,4 +65,16 @@ export function recordedJournal(
   });
   lines.push({ t: 'effects', events, hash: digest.digest('hex') });
   return `${lines.map((line) => JSON.stringify(line)).join('\n')}\n`;
+}
+
+/** The lines of a simulated run with history lines, as today's gateway writes them. */
+export function journalWithHistory(text: string): JournalLine[] {
+  const rows = text.trimEnd().split('\n');
+  const [first, ...rest] = rows.map((row) => JSON.parse(row) as JournalLine);
+  const start = first as JournalStart;
+  const isName = ({ t }: JournalLine): boolean => t === 'session';
+  const lines = [...rest.filter(isName), ...rest.filter((line) => !isName(line))];
+  const part = { start, lines, policy: POLICIES[start.policy]! };
+  const converted = withoutPauses(convertOldPart(part, createHash('sha256')));
+  return [{ ...start, v: JOURNAL_VERSION }, ...converted];
 }

@@ -6,7 +6,7 @@ import * as assert from 'uvu/assert';
 import { defaultResourcesForGpus } from '../../core/state/resources.ts';
 import type { FidelityReport } from '../../experiments/fidelity/fidelity.ts';
 import { readJournal } from '../../experiments/fidelity/read-journal.ts';
-import { measuredGpuMemoryOfPart } from '../../experiments/fidelity/recorded-site.ts';
+import { gpuMemoryOfPart } from '../../experiments/fidelity/recorded-site.ts';
 import { TraceBuilder } from '../../traces/native/trace-builder.ts';
 import { writeNativeTrace } from '../../traces/native/writer.ts';
 import { readReport } from '../../traces/runs/run-folder.ts';
@@ -36,7 +36,7 @@ async function replayed(gpus: number, replay: (lab: Lab, out: string) => Promise
     assert.ok(fidelity.isSame);
     assert.is(fidelity.simulated['completed'], ok);
     const part = (await readJournal(out))[0]!;
-    const { sessionMb, config } = measuredGpuMemoryOfPart(part)!;
+    const { sessionMb, config } = gpuMemoryOfPart(part).memory!;
     const tensorsMb = [...sessionMb.values()].map((mb) => mb - config.gpuContextMb!);
     return { out, part, fidelity, tensorsMb };
   } finally {

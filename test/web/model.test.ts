@@ -3,13 +3,15 @@ import * as assert from 'uvu/assert';
 import type { NbosError } from '../../core/errors.ts';
 import type { JournalLine } from '../../core/record/journal.ts';
 import { CELL_STEPS } from '../../core/state/execution.ts';
+import { defaultResourcesForGpus } from '../../core/state/resources.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
 import type { CellRow } from '../../web/model/cell-rows.ts';
 import { chartSeriesOf } from '../../web/model/chart-series.ts';
 import { JournalFollower } from '../../web/model/journal-follower.ts';
 import type { WorkerToPageMessage } from '../../web/model/messages.ts';
 import type { CellView, DashboardView } from '../../web/model/view-types.ts';
-import { recordedJournal } from '../experiments/recorded-journal.ts';
+import { journalWithHistory, recordedJournal } from '../experiments/recorded-journal.ts';
+import { cellRow } from './cell-row.ts';
 
 const EPOCH_MS = 1_700_000_000_000;
 const HOURS_MS = 3_600_000;
@@ -20,12 +22,8 @@ const TEXT = recordedJournal(
   'notebookos',
   { replicas: 3, hosts: 3, gpusPerHost: 4, oversize: 'clip' },
 );
-const LINES = TEXT.trimEnd()
-  .split('\n')
-  .map((line) => JSON.parse(line) as JournalLine);
-const SESSIONS = LINES.filter(({ t }) => t === 'session');
-/** As a gateway writes it: names come early. */
-const JOURNAL = [LINES[0]!, ...SESSIONS, ...LINES.slice(1).filter(({ t }) => t !== 'session')];
+const JOURNAL = journalWithHistory(TEXT);
+const SESSIONS = JOURNAL.filter(({ t }) => t === 'session');
 const EVENTS = JOURNAL.flatMap((line) => (line.t === 'event' ? [line.event] : []));
 
 function follow(lines: JournalLine[]) {
@@ -121,8 +119,10 @@ test('a cell that still runs counts as needed from its submission on', async () 
 
 test('the journal follower skips an inconsistent journal until its next part', async () => {
   const { follower, told, tick } = follow(JOURNAL);
-  const twice = JOURNAL.find((line) => line.t === 'event' && line.event.kind === 'session-opened')!;
-  follower.take('a', [...JOURNAL.slice(0, 2_000), twice, ...JOURNAL.slice(2_000)]);
+  follower.take(
+    'a',
+    JOURNAL.filter(({ t }) => t !== 'history'),
+  );
   assert.match(told.at(-1)!.trouble!, /is inconsistent/);
   follower.take('b', JOURNAL);
   assert.is(told.at(-1)!.trouble, '');
@@ -146,9 +146,7 @@ test("the wait behind a notebook's own earlier cell is no delay of the cluster",
       step === 'queue' ? waitMs : step === 'run' ? 60_000 : 0,
     );
     const times = { submittedAt: 0, endedAt: waitMs + 60_000, steps };
-    const rest = { host: 0, migrations: 0, attempt: 1, refused: undefined, reason: '' };
-    const need = { cpuMillis: 0, memoryMb: 0, gpuMillis: 1_000, vramMb: 0 };
-    return { session: 0, cell, status: 'completed', gpuMillis: 1_000, need, ...times, ...rest };
+    return cellRow({ cell, need: defaultResourcesForGpus(1_000), ...times });
   });
   const { totals, oracle } = chartSeriesOf(
     [{ epochMs: 0, samples: [], sessions: [], cells }],
@@ -159,13 +157,13 @@ test("the wait behind a notebook's own earlier cell is no delay of the cluster",
 });
 
 test('chartSeriesOf counts one unfinished cell per notebook as GPU demand until now', () => {
-  const cell = (session: number) => ({ session, submittedAt: 0, gpuMillis: 2_000 });
+  const cell = (session: number) => cellRow({ session, need: defaultResourcesForGpus(2_000) });
   const none = { provisionedGpuMs: 0, boundGpuMs: 0, allocatedGpuMs: 0, demandedGpuMs: 0 };
   const stretch = (times: number[], sessions: number[]) => ({
     epochMs: 0,
     sessions: [],
     cells: [],
-    unfinished: sessions.map(cell),
+    active: sessions.map(cell),
     samples: times.map((at) => ({ ...none, at })),
   });
   const stretches = [stretch([0, 2_000], [0]), stretch([2_000, 4_000], [0, 1, 1])];

@@ -52,6 +52,8 @@ function cell(more: Partial<CellView> = {}): CellView {
     attempt: 1,
     steps: [],
     refusals: [],
+    unlistedHosts: 0,
+    waits: [],
     ...more,
   };
 }
@@ -237,14 +239,15 @@ test('cellWaitAndOutcomeText says how long a cell waited, why, and how it ended'
     { step: 'run', ms: 60_000 },
     { step: 'reply', ms: 4 },
   ] as const;
+  const waits = [{ cause: 'waited-for-gpus', ms: 12_000, untilAt: 0 }] as const;
   assert.is(cellViewDelayMs(cell({ steps })), 12_005);
   assert.is(
-    cellWaitAndOutcomeText(cell({ steps })),
+    cellWaitAndOutcomeText(cell({ steps, waits })),
     'It started on h1 after 12 s: no host in service had enough GPUs or GPU memory free.',
   );
   assert.is(cellWaitAndOutcomeText(cell({ steps: steps.slice(2) })), 'It started on h1 at once.');
   assert.match(
-    cellWaitAndOutcomeText(cell({ steps: steps.slice(0, 2), status: 'waiting' })),
+    cellWaitAndOutcomeText(cell({ steps: steps.slice(0, 2), waits, status: 'waiting' })),
     /^It has waited for 12 s: no host/,
   );
   assert.is(
@@ -265,9 +268,12 @@ test('cellWaitAndOutcomeText reports suspension apart from the start delay and i
   );
   assert.is(
     cellWaitAndOutcomeText(
-      cell({ steps: [{ step: 'state_read', ms: 5_600 }], reason: 'executor-reused' }),
+      cell({
+        steps: [{ step: 'state_read', ms: 5_600 }],
+        waits: [{ cause: 'loading', ms: 5_600, untilAt: 0 }],
+      }),
     ),
-    'It started on h1 after 5.6 s: most of that time went to loading variables.',
+    'It started on h1 after 5.6 s: its variables were being loaded.',
   );
 });
 

@@ -1,21 +1,19 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { PartialConfig } from '../../core/config/options.ts';
-import type { JournalLine } from '../../core/record/journal.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
 import type { ChartData, WhatIfAnswer } from '../../web/model/chart-types.ts';
 import { JournalFollower } from '../../web/model/journal-follower.ts';
-import { recordedJournal } from '../experiments/recorded-journal.ts';
+import { journalWithHistory, recordedJournal } from '../experiments/recorded-journal.ts';
 
 /** Ten hosts of 4 GPUs, which is plenty for this work. */
-const JOURNAL = recordedJournal(
-  synthesize({ profile: 'adobe-15s', sessions: 40, hours: 4, seed: 3 }),
-  'notebookos',
-  { replicas: 3, hosts: 20, gpusPerHost: 8 },
-)
-  .trimEnd()
-  .split('\n')
-  .map((line) => JSON.parse(line) as JournalLine);
+const JOURNAL = journalWithHistory(
+  recordedJournal(
+    synthesize({ profile: 'adobe-15s', sessions: 40, hours: 4, seed: 3 }),
+    'notebookos',
+    { replicas: 3, hosts: 20, gpusPerHost: 8 },
+  ),
+);
 
 let real: ChartData;
 async function tried(

@@ -15,35 +15,24 @@ export interface HistorySegment {
   readonly sessions: readonly PastSession[];
   /** the cells that ended in this time range */
   readonly cells: readonly CellRow[];
-  /** each notebook's cell that was waiting or running at the end of this time range */
+  /** the cells that were waiting or running at the end of this time range, oldest first */
   readonly active?: readonly CellRow[];
-  readonly resumptions?: readonly CellResumption[];
+  readonly isSimulated?: boolean | undefined;
   readonly hostNames?: ReadonlyMap<number, string>;
   readonly sharedMemory?: MeasuredGpuMemory | undefined;
+  /** true if cells shared GPUs, but an earlier release has recorded nothing of their memory */
+  readonly lacksMemory?: boolean;
   /** samples of cumulative GPU time, oldest first; the last is at the end of the journal part */
   readonly samples: readonly GpuTimeSample[];
   /** the most hosts that were up at once */
   readonly mostHosts?: number;
   readonly hostSizes?: readonly Pick<HostType, 'gpus' | 'gpuSizesMb'>[];
-  /** cells that were waiting or running at the end of this time range, oldest first */
-  readonly unfinished?: readonly Demand[];
   /**
    * GPUs that would have been busy if no cell had waited, for each interval that ends at `at`. Used
    * only for runs that saved no data on single cells.
    */
   readonly needed?: readonly { readonly at: number; readonly oracleGpus: number }[];
 }
-
-/** The end of one suspension of a cell. */
-export interface CellResumption {
-  readonly session: number;
-  readonly cell: number;
-  readonly at: number;
-  /** the length of all of the cell's suspensions so far */
-  readonly suspendedMs: number;
-}
-
-type Demand = Pick<CellRow, 'session' | 'submittedAt' | 'gpuMillis'>;
 
 const POINTS = 400;
 const MS_PER_HOUR = 3_600_000;
@@ -71,12 +60,12 @@ export function chartSeriesOf(
   const waits = new CellDelayCalculator();
   /** by notebook: when its latest cell would have ended if no cell had waited for the cluster */
   const ends = new Map<string, number>();
-  const need = (epochMs: number, cell: Demand, endFrom: (start: number) => number): void => {
+  const need = (epochMs: number, cell: CellRow, endFrom: (start: number) => number): void => {
     const notebook = `${epochMs} ${cell.session}`;
     const start = Math.max(epochMs + cell.submittedAt, ends.get(notebook) ?? 0);
     const end = endFrom(start);
     ends.set(notebook, end);
-    grid.spread(oracle, start, end, (end - start) * cell.gpuMillis);
+    grid.spread(oracle, start, end, (end - start) * cell.need.gpuMillis);
   };
   const inOrder = stretches.toSorted((a, b) => segmentStartMs(a) - segmentStartMs(b));
   for (const { epochMs, samples, cells, needed = [] } of inOrder) {
@@ -107,8 +96,8 @@ export function chartSeriesOf(
   }
   // An unfinished cell's run time is unknown, so it counts as needed until now. Those of earlier
   // stretches appear again in a later one.
-  const { epochMs = 0, samples = [], unfinished = [] } = inOrder.at(-1) ?? {};
-  for (const cell of unfinished) need(epochMs, cell, () => epochMs + (samples.at(-1)?.at ?? 0));
+  const { epochMs = 0, samples = [], active = [] } = inOrder.at(-1) ?? {};
+  for (const cell of active) need(epochMs, cell, () => epochMs + (samples.at(-1)?.at ?? 0));
   const sum = (line: Float64Array): number => line.reduce((all, each) => all + each, 0);
   const gpuHours = (line: Float64Array): number => sum(line) / 1000 / MS_PER_HOUR;
   const mean = (line: Float64Array): number[] =>

@@ -1,6 +1,6 @@
 import type { PartialConfig } from '../../core/config/options.ts';
 import type { RunSummary } from '../../sim/record/summary.ts';
-import type { CellView } from './view-types.ts';
+import type { CellView, WaitPartView } from './view-types.ts';
 
 /** The layers of the chart of GPU memory, from its bottom to its top. */
 export const GPU_MEMORY_CHART_LAYERS = [
@@ -44,7 +44,9 @@ export interface LongWait {
   readonly cell: CellView;
   /** the cell's delay and its suspensions */
   readonly waitedMs: number;
-  /** a moment at which the cell was waiting, in ms since the epoch */
+  /** the cause that took most of `waitedMs` */
+  readonly largestPart: Pick<WaitPartView, 'cause' | 'ms'>;
+  /** the last moment at which the cell waited for that cause, in ms since the epoch */
   readonly at: number;
 }
 

@@ -1,6 +1,5 @@
-import { clusterUsage, type MemoryTotals, memoryTotals } from '../../core/gpus/usage.ts';
-import { advanceTotals, type ClusterTotals } from '../../core/state/cluster-totals.ts';
-import type { SchedulerState } from '../../core/state/state.ts';
+import type { MemoryTotals } from '../../core/gpus/usage.ts';
+import type { GpuTime } from '../../core/record/history/reader.ts';
 
 const FIRST_INTERVAL_MS = 1_000;
 /** Above this many samples, every second one is dropped and the interval doubles. */
@@ -9,34 +8,35 @@ const MAX = 1_200;
 /**
  * Cumulative GPU time at one moment. Subtracting any two samples gives the exact use between them.
  */
-export interface GpuTimeSample {
-  /** time of the sample, in ms on the scheduler's clock */
-  readonly at: number;
-  readonly provisionedGpuMs: number;
-  readonly boundGpuMs: number;
-  readonly allocatedGpuMs: number;
-  readonly demandedGpuMs: number;
+export interface GpuTimeSample extends GpuTime {
   /** the GPUs' memory at this moment; absent unless cells share GPUs */
   readonly memory?: MemoryTotals | undefined;
 }
 
-/** Samples the scheduler's cumulative GPU time at regular intervals, thinned to fit a chart. */
+/** A cluster that stays as it is until its next change. */
+export interface SampledCluster {
+  /** The cumulative GPU time, extrapolated to `at`. */
+  gpuTimeAt(at: number): GpuTime;
+  memory(): MemoryTotals | undefined;
+}
+
+/** Samples a cluster's cumulative GPU time at regular intervals, thinned to fit a chart. */
 export class GpuTimeSampler {
-  readonly #state: SchedulerState;
+  readonly #cluster: SampledCluster;
   list: GpuTimeSample[];
   #interval = FIRST_INTERVAL_MS;
   #next: number;
 
-  constructor(state: SchedulerState) {
-    this.#state = state;
-    this.list = [sampleOf(state.totals)];
-    this.#next = state.now + this.#interval;
+  constructor(fromMs: number, cluster: SampledCluster) {
+    this.#cluster = cluster;
+    this.list = [cluster.gpuTimeAt(fromMs)];
+    this.#next = fromMs + this.#interval;
   }
 
-  /** Takes the samples due up to `at`. Call it before the scheduler handles an event at `at`. */
+  /** Takes the samples due up to `at`. Call it before the cluster changes at `at`. */
   before(at: number): void {
     if (this.#next > at) return;
-    const memory = this.#memory();
+    const memory = this.#cluster.memory();
     while (this.#next <= at) {
       this.list.push(this.upTo(this.#next, memory));
       if (this.list.length > MAX) {
@@ -47,20 +47,7 @@ export class GpuTimeSampler {
     }
   }
 
-  /** The cumulative GPU time extrapolated to `at`, assuming no further scheduler events. */
-  upTo(at: number, memory = this.#memory()): GpuTimeSample {
-    const totals = { ...this.#state.totals };
-    advanceTotals(totals, at, this.#state.config.replicas);
-    return { ...sampleOf(totals), memory };
+  upTo(at: number, memory = this.#cluster.memory()): GpuTimeSample {
+    return { ...this.#cluster.gpuTimeAt(at), memory };
   }
-
-  #memory(): MemoryTotals | undefined {
-    const state = this.#state;
-    return state.sharesGpus ? memoryTotals(clusterUsage(state, state.now)) : undefined;
-  }
-}
-
-function sampleOf(totals: ClusterTotals): GpuTimeSample {
-  const { at, provisionedGpuMs, boundGpuMs, allocatedGpuMs, demandedGpuMs } = totals;
-  return { at, provisionedGpuMs, boundGpuMs, allocatedGpuMs, demandedGpuMs };
 }

@@ -1,23 +1,18 @@
 import { NbosError } from '../../core/errors.ts';
 import type { JournalLine } from '../../core/record/journal.ts';
 import type { WhatIfBasis } from '../../sim/recorded/what-if-input.ts';
-import { withEarlierCells } from './cells-of-earlier-journal-parts.ts';
-import { chartSeriesOf, type HistorySegment } from './chart-series.ts';
+import { cellsOfNotebook, joinSegments } from './cells-across-parts.ts';
+import { chartSeriesOf, type HistorySegment, segmentStartMs } from './chart-series.ts';
 import {
   defaultChartSpanMs,
   type LongWait,
   type WhatIfAnswer,
   type WhatIfScenario,
 } from './chart-types.ts';
-import {
-  type DashboardJournalLine,
-  type LoadedJournalPart,
-  recordedJournalPart,
-  replayedJournalPart,
-} from './journal-part.ts';
+import { LoadedJournalPart } from './journal-part.ts';
 import { longestWaits } from './longest-waits.ts';
 import type { PageToWorkerMessage, WorkerToPageMessage } from './messages.ts';
-import { type JournalSource, PastViewBuilder } from './past-views.ts';
+import { type JournalSource, type PartAtMoment, PastReader } from './past-views.ts';
 import { recentActivityOf } from './recent-activity.ts';
 import type { ActivityEvent, DashboardView } from './view-types.ts';
 import { simulateWhatIf, whatIfBasisOfJournal } from './what-if.ts';
@@ -51,7 +46,7 @@ const CHART_MS = 2_000;
  */
 export class JournalFollower {
   readonly #options: JournalFollowerOptions;
-  readonly #past: PastViewBuilder;
+  readonly #past: PastReader;
   #live: Live | undefined;
   /** chart data of the older files of the gateway's journal, by file name */
   readonly #stretches = new Map<string, HistorySegment>();
@@ -82,22 +77,22 @@ export class JournalFollower {
 
   constructor(options: JournalFollowerOptions) {
     this.#options = options;
-    this.#past = new PastViewBuilder(options);
+    this.#past = new PastReader(options);
   }
 
   /**
    * Applies newly streamed lines of the gateway's journal. `name` is the file that they come from.
    */
-  take(name: string, lines: readonly DashboardJournalLine[]): void {
+  take(name: string, lines: readonly JournalLine[]): void {
     for (const line of lines)
-      if (line.t === 'start' || line.t === 'record') {
+      if (line.t === 'start') {
         this.#archive();
         // Drop the previous journal part first. If opening the new part throws, its lines must not
         // be applied to the previous part's state.
         this.#live = undefined;
         this.#live = {
           name,
-          part: line.t === 'start' ? replayedJournalPart(line) : recordedJournalPart(line),
+          part: new LoadedJournalPart(line),
         };
         this.#options.notify({ trouble: '' });
       } else this.#step(line);
@@ -113,8 +108,7 @@ export class JournalFollower {
       this.#live?.part.take(line);
     } catch (error) {
       if (!(error instanceof NbosError)) throw error;
-      // The replayed scheduler rejected this line, so ignore the rest of this journal file. The
-      // next file starts with a snapshot of the scheduler, from which the replay resumes.
+      // Ignore the rest of this journal file. The next one can be read without it.
       this.#live = undefined;
       const trouble = `The journal is inconsistent: ${error.message}. Updates will resume shortly.`;
       this.#options.notify({ trouble });
@@ -130,7 +124,7 @@ export class JournalFollower {
 
   #keep(name: string, part: LoadedJournalPart | undefined): void {
     this.#stretches.set(name, part?.stretch() ?? EMPTY);
-    const { happenings = [] } = part?.view({ at: part.at, isPast: true, chosen: '' }) ?? {};
+    const { happenings = [] } = part?.view(part.at, true) ?? {};
     this.#happenings.set(name, happenings.toReversed());
   }
 
@@ -198,7 +192,7 @@ export class JournalFollower {
     if (this.#moment === -1) this.#showNow(part, now);
     else {
       this.#keepMomentInRange(part);
-      await this.#showPast(part);
+      await this.#showPast();
     }
     const isStale = !this.#isOver && now - this.#chartedAt >= CHART_MS;
     if (isStale || this.#chartedAt === Number.NEGATIVE_INFINITY) this.#draw(now);
@@ -211,30 +205,32 @@ export class JournalFollower {
     if (!isDue || now - this.#shownAt < VIEW_MS) return;
     this.#shownAt = now;
     const at = this.#nowOf(part) - part.epochMs;
-    this.#show(part.view({ at, isPast: false, chosen: this.#chosen }));
+    this.#show({ part, at }, false);
   }
 
   /** Sends the page a view, with the selected notebook's cells from all loaded journal parts. */
-  #show(view: DashboardView): void {
+  #show({ part, at }: PartAtMoment, isPast: boolean): void {
+    const view = part.view(at, isPast);
     const { openedAt = Number.POSITIVE_INFINITY } =
       view.notebooks.find(({ id }) => id === this.#chosen) ?? {};
     this.#isLacking ||= openedAt < this.#openedAt;
     this.#openedAt = openedAt;
     const happenings = this.#withEarlier(view);
-    this.#options.notify({ view: { ...view, ...this.#ofChosen(view), happenings } });
+    const ofChosen = this.#chosen !== '' && this.#ofChosen(view, part.stretch(at));
+    this.#options.notify({ view: { ...view, ...ofChosen, happenings } });
   }
 
-  #ofChosen(view: DashboardView): Pick<DashboardView, 'cells' | 'closed'> {
+  /** `shown` is the journal part of the view, up to its moment. */
+  #ofChosen(view: DashboardView, shown: HistorySegment): Pick<DashboardView, 'cells' | 'closed'> {
     const chosen = this.#chosen;
-    if (chosen === '') return { cells: view.cells };
-    const isOpen = view.notebooks.some(({ id }) => id === chosen);
-    const stretches = isOpen ? [...this.#stretches.values()] : this.#shown(this.#live!).stretches;
-    const cells = withEarlierCells(view.cells, chosen, stretches, view.at);
-    if (isOpen) return { cells };
+    const earlier = [...this.#stretches.values()].filter(
+      (each) => segmentStartMs(each) < segmentStartMs(shown),
+    );
+    const stretches = [...earlier, shown];
+    const cells = cellsOfNotebook(chosen, stretches);
+    if (view.notebooks.some(({ id }) => id === chosen)) return { cells };
     const known = stretches
-      .flatMap(({ sessions, epochMs }) =>
-        sessions.filter((each) => epochMs + each.openedAt <= view.at),
-      )
+      .flatMap(({ sessions }) => sessions)
       .findLast(({ id, isKnown }) => isKnown && id === chosen);
     return { cells, closed: known && { id: chosen, path: known.path, user: known.user } };
   }
@@ -245,20 +241,23 @@ export class JournalFollower {
     const earlier = [...this.#happenings.values()]
       .filter((all) => all.length > 0 && all.at(-1)!.at < firstAt)
       .sort((a, b) => a[0]!.at - b[0]!.at);
-    return recentActivityOf([...earlier.flat(), ...happenings.toReversed()]).reverse();
+    return recentActivityOf(
+      [...earlier.flat(), ...happenings.toReversed()],
+      ({ outcome }) => outcome,
+    ).reverse();
   }
 
   /**
    * Sends the page a view of the selected past moment, once per selection. If the selection changes
    * several times while a view is being built, only the last one is built next.
    */
-  async #showPast({ epochMs }: LoadedJournalPart): Promise<void> {
+  async #showPast(): Promise<void> {
     if (this.#isBuildingView || this.#shownAt !== Number.NEGATIVE_INFINITY) return;
     this.#isBuildingView = true;
     this.#shownAt = this.#options.now();
     try {
-      const view = await this.#past.at(this.#moment, this.#chosen, epochMs);
-      if (view !== undefined && this.#moment !== -1) this.#show(view);
+      const read = await this.#past.at(this.#moment);
+      if (read !== undefined && this.#moment !== -1) this.#show(read, true);
     } finally {
       this.#isBuildingView = false;
     }
@@ -274,8 +273,9 @@ export class JournalFollower {
     this.#chartedAt = now;
     if (this.#live === undefined) return;
     const { stretches, fromMs, untilMs } = this.#shown(this.#live);
-    const chart = chartSeriesOf(stretches, fromMs, untilMs);
-    if (!this.#isLoading) this.#waits = longestWaits(stretches, fromMs, untilMs);
+    const joined = joinSegments(stretches);
+    const chart = chartSeriesOf(joined, fromMs, untilMs);
+    if (!this.#isLoading) this.#waits = longestWaits(joined, fromMs, untilMs);
     const reachesEnd = this.#untilMs === undefined;
     const isLoading = this.#isLoading || this.#isLacking;
     this.#options.notify({ chart: { ...chart, waits: this.#waits, reachesEnd, isLoading } });
@@ -324,7 +324,7 @@ export class JournalFollower {
     this.#isLoading = true;
     try {
       for (let next = await this.#missing(); next !== undefined; next = await this.#missing()) {
-        const part = await this.#past.whole(next, this.#live?.part.epochMs ?? -1);
+        const part = await this.#past.whole(next);
         this.#keep(next, part);
         this.#shownAt = Number.NEGATIVE_INFINITY;
         this.#draw(this.#options.now());

@@ -1,134 +1,113 @@
+import { resolveRecordedConfig } from '../../core/config/config.ts';
 import type { Config } from '../../core/config/options.ts';
+import { NbosError } from '../../core/errors.ts';
+import { type MemoryTotals, memoryTotals } from '../../core/gpus/usage.ts';
+import { HistoryReader, timeOfLine } from '../../core/record/history/reader.ts';
+import { recordedGpuUsage } from '../../core/record/history/recorded-usage.ts';
+import { pastSessionsOf } from '../../core/record/history/run-record.ts';
 import { JOURNAL_VERSION, type JournalLine, type JournalStart } from '../../core/record/journal.ts';
-import { historyOfJournalPart } from '../../core/record/journal-history.ts';
-import {
-  type HistoryViewMessage,
-  notReplayedText,
-} from '../../core/record/recorded-run-history.ts';
-import { compareReplayWithJournal, REPLAY_DIVERGED_TEXT } from '../../core/record/replay-check.ts';
+import { lacksGpuMemory, measuredGpuMemoryOf } from '../../sim/recorded/gpu-memory.ts';
+import { ActivityCollector } from './activity-from-history.ts';
 import type { HistorySegment } from './chart-series.ts';
-import { knownPolicies } from './policy-registry.ts';
-import { viewFromRecord } from './record-view.ts';
-import { JournalReplay } from './replay.ts';
-import { type ViewRequest, viewFromReplay } from './replay-view.ts';
-import { segmentFromRecord } from './rows-from-record.ts';
+import { ClusterViewBuilder, openCellRow } from './cluster-view.ts';
+import { GpuTimeSampler } from './gpu-time-samples.ts';
 import type { DashboardView } from './view-types.ts';
 
-/** A line of a journal part (one file of a run's history), from a gateway or from `nbos view`. */
-export type DashboardJournalLine = JournalLine | HistoryViewMessage;
-
-/**
- * One time range of a run, as the dashboard holds it. Its state comes either from replaying the
- * journal through the scheduler, or from the recorded outcomes alone.
- */
-export interface LoadedJournalPart {
+/** One journal part, as far as the dashboard has read its lines. */
+export class LoadedJournalPart {
+  /** ms since the epoch at which the part's clock is 0 */
   readonly epochMs: number;
-  /** time of the latest scheduler event, in ms since `epochMs` */
-  readonly at: number;
   /** name of the policy, or path of its file */
   readonly policy: string;
   readonly config: Config;
-  /**
-   * Applies the next journal line.
-   * @throws NbosError for an event that contradicts the scheduler's state
-   */
-  take(line: JournalLine): void;
-  view(wanted: ViewRequest): DashboardView;
-  /** Returns the data for the usage chart up to the time `until`, in ms since `epochMs`. */
-  stretch(until?: number): HistorySegment;
-}
+  readonly #history = new HistoryReader();
+  readonly #activity = new ActivityCollector(this.#history);
+  /** undefined until the part's `history` line */
+  #samples: GpuTimeSampler | undefined;
+  #hostsUp = 0;
+  #mostHosts = 0;
+  /** the rows of timeline.csv, for a run that has kept no single cells */
+  readonly #needed: { at: number; oracleGpus: number }[] = [];
 
-/**
- * Creates a Part that rebuilds the cluster's state by replaying journal lines through the
- * scheduler.
- * @throws NbosError format-version, policy-unknown
- */
-export function replayedJournalPart(start: JournalStart): LoadedJournalPart {
-  const replay = new JournalReplay(start);
-  const { epochMs, samples, cells, core } = replay;
-  return {
-    epochMs,
-    policy: start.policy,
-    config: core.state.config,
-    get at() {
-      return replay.at;
-    },
-    take: (line) => replay.take(line),
-    view: (wanted) => viewFromReplay(replay, wanted),
-    stretch: (until = replay.at) => ({
-      epochMs,
-      cells,
-      active: core.state.sessions
-        .flatMap((session) => core.state.executions.slots[session?.active ?? -1] ?? [])
-        .map((execution) => replay.openRow(execution, until)),
-      resumptions: replay.resumptions,
-      hostNames: replay.hostNames,
-      hostSizes: core.state.hostTypes,
-      sharedMemory: replay.gpuMemory.measured(),
-      mostHosts: core.state.totals.hostsPeak,
-      sessions: replay.sessions(),
-      samples: [...samples.list, samples.upTo(until)],
-      unfinished: core.state.executions.slots
-        .filter(({ state }) => state !== 'done')
-        .sort((a, b) => a.id - b.id)
-        .map(({ session, submittedAt, need }) => ({
-          session,
-          submittedAt,
-          gpuMillis: need.gpuMillis,
-        })),
-    }),
-  };
-}
-
-/** Creates a Part from the recorded outcomes of a run, without running the scheduler. */
-export function recordedJournalPart(record: HistoryViewMessage): LoadedJournalPart {
-  const { history } = record;
-  let stretch: HistorySegment | undefined;
-  return {
-    epochMs: history.epochMs,
-    policy: history.policy,
-    config: history.config,
-    at: history.untilMs,
-    take: () => undefined,
-    view: (wanted) => viewFromRecord(record, wanted),
-    stretch: () => {
-      stretch ??= segmentFromRecord(history);
-      return stretch;
-    },
-  };
-}
-
-/**
- * Replays a journal file through the scheduler bundled with the dashboard. Returns undefined if
- * that reproduces the recorded decisions. Otherwise returns the outcomes recorded in the file,
- * which the dashboard can show without a replay.
- */
-export async function historyIfReplayDiverges(
-  start: JournalStart,
-  lines: readonly JournalLine[],
-): Promise<HistoryViewMessage | undefined> {
-  const why = await whyNotRepeated(start, lines);
-  if (why === '') return undefined;
-  const history = historyOfJournalPart(start, lines);
-  return { t: 'record', note: notReplayedText(why, history), history };
-}
-
-async function whyNotRepeated(start: JournalStart, lines: readonly JournalLine[]): Promise<string> {
-  if (!knownPolicies.has(start.policy)) return `this page does not have the policy ${start.policy}`;
-  let left: ReturnType<typeof compareReplayWithJournal>;
-  try {
-    const { core } = new JournalReplay(start);
-    left = compareReplayWithJournal(start, lines, ({ event, more }) => core.step(event, more));
-  } catch (error) {
-    if (start.v > JOURNAL_VERSION) throw error;
-    // Treat any error as a failure to reproduce the run: events and snapshots from another version
-    // of the scheduler can cause errors of any kind.
-    return REPLAY_DIVERGED_TEXT;
+  /** @throws NbosError format-version */
+  constructor({ v, epochMs, policy, config }: JournalStart) {
+    if (v > JOURNAL_VERSION)
+      throw new NbosError(
+        'format-version',
+        'this page is older than the gateway',
+        'Reload the page.',
+      );
+    this.epochMs = epochMs;
+    this.policy = policy;
+    this.config = resolveRecordedConfig(config);
   }
-  if (typeof left !== 'object') return left ?? '';
-  // Browsers offer SHA-256 only over HTTPS and on the loopback.
-  const digest = await crypto.subtle?.digest('SHA-256', new TextEncoder().encode(left.text));
-  if (digest === undefined) return 'the replay cannot be verified without HTTPS';
-  const hash = Array.from(new Uint8Array(digest), (byte) => byte.toString(16).padStart(2, '0'));
-  return hash.join('') === left.hash ? '' : REPLAY_DIVERGED_TEXT;
+
+  /** The time of the latest line, in ms since `epochMs`. */
+  get at(): number {
+    return this.#history.at;
+  }
+
+  /** @throws NbosError journal-invalid */
+  take(line: JournalLine): void {
+    const history = this.#history;
+    const at = timeOfLine(line);
+    if (at !== undefined) this.#samples?.before(at);
+    const { counts } = history.totals;
+    if (line.t === 'totals' && counts)
+      this.#needed.push({ at: line.at, oracleGpus: counts.oracleGpus });
+    const update = history.take(line);
+    if (update !== undefined) this.#activity.take(update);
+    if (line.t === 'history') {
+      this.#samples ??= new GpuTimeSampler(line.at, {
+        gpuTimeAt: (time) => history.gpuTimeAt(time),
+        memory: () => this.#memory(),
+      });
+      this.#hostsUp = [...history.hosts.values()].filter(isUp).length;
+    } else if (update?.kind === 'host')
+      this.#hostsUp += Number(isUp(update.after)) - Number(isUp(update.before));
+    this.#mostHosts = Math.max(this.#mostHosts, this.#hostsUp, counts ? counts.hosts : 0);
+  }
+
+  #memory(): MemoryTotals | undefined {
+    const history = this.#history;
+    return history.source?.tracksMemory
+      ? memoryTotals(recordedGpuUsage(history, history.at))
+      : undefined;
+  }
+
+  /** The cluster at the time `at`, in ms since `epochMs`, which must not precede the latest line. */
+  view(at: number, isPast: boolean): DashboardView {
+    return new ClusterViewBuilder(this.#history, this.epochMs, at).view(
+      isPast,
+      this.#activity.recent(),
+    );
+  }
+
+  /** The data for the chart, the lists of cells and the what-if, up to the time `until`. */
+  stretch(until = this.at): HistorySegment {
+    const history = this.#history;
+    const samples = this.#samples;
+    const hosts = [...history.hosts.values()];
+    return {
+      epochMs: this.epochMs,
+      isSimulated: history.source?.isSimulated,
+      cells: history.ended,
+      active: history.allOpenCells().map((cell) => openCellRow(history, cell, until)),
+      hostNames: history.hostNames,
+      hostSizes: hosts.map(({ sizesMb }) => ({
+        gpus: sizesMb.length,
+        gpuSizesMb: sizesMb.filter((mb) => mb > 0),
+      })),
+      sharedMemory: measuredGpuMemoryOf(history, this.config),
+      lacksMemory: lacksGpuMemory(history, this.config),
+      mostHosts: this.#mostHosts,
+      sessions: pastSessionsOf(history),
+      samples: samples === undefined ? [] : [...samples.list, samples.upTo(until)],
+      needed: history.source?.unrecorded?.includes('notebooks') ? this.#needed : [],
+    };
+  }
+}
+
+function isUp(host: { readonly upAt: number; readonly endAt: number } | undefined): boolean {
+  return host !== undefined && host.upAt !== -1 && host.endAt === -1;
 }

@@ -1,26 +1,17 @@
 import { CELL_STEP_INDEX } from '../../core/state/execution.ts';
-import { type CellRow, isAbortedCellRow } from './cell-rows.ts';
-import { cellViewInSegment } from './cells-of-earlier-journal-parts.ts';
-import {
-  CellDelayCalculator,
-  type CellResumption,
-  type HistorySegment,
-  segmentStartMs,
-} from './chart-series.ts';
+import { type CellRow, shownSteps } from './cell-rows.ts';
+import { cellViewInSegment, type JoinedSegment } from './cells-across-parts.ts';
+import { CellDelayCalculator } from './chart-series.ts';
 import type { LongWait } from './chart-types.ts';
 
 const MAX_WAITS = 10;
 /** Shorter waits are not listed. */
 const MIN_WAIT_MS = 1_000;
-const ON_HOST = [CELL_STEP_INDEX.state_read, CELL_STEP_INDEX.election, CELL_STEP_INDEX.device_load];
 
 interface Found {
-  readonly stretch: HistorySegment;
+  readonly segment: JoinedSegment;
   readonly row: CellRow;
-  readonly delayMs: number;
   readonly waitedMs: number;
-  /** when the cell was first in its notebook's queue */
-  readonly firstAt: number;
 }
 
 /**
@@ -28,67 +19,49 @@ interface Found {
  * may see. Time behind an earlier cell of the same notebook is no wait for the cluster.
  */
 export function longestWaits(
-  all: readonly HistorySegment[],
+  segments: readonly JoinedSegment[],
   fromMs: number,
   untilMs: number,
 ): LongWait[] {
-  const stretches = all.toSorted((a, b) => segmentStartMs(a) - segmentStartMs(b));
   const delays = new CellDelayCalculator();
   const endedAt = new Map<string, number>();
   const found: Found[] = [];
-  for (const stretch of stretches) {
-    const { epochMs, cells, sessions } = stretch;
+  for (const segment of segments) {
+    const { epochMs, cells, cutOff, active = [], sessions } = segment;
     const known = new Set(sessions.filter(({ isKnown }) => isKnown).map(({ session }) => session));
-    // The active cells of an earlier stretch appear again in a later one.
-    const active = stretch === stretches.at(-1) ? (stretch.active ?? []) : [];
     // A cancelled cell can end before the cell behind which it was queued.
-    const rows = [...cells, ...active].sort(
+    const rows = [...cells, ...cutOff, ...active].sort(
       (a, b) => a.submittedAt - b.submittedAt || a.cell - b.cell,
     );
     for (const row of rows) {
-      const key = `${epochMs} ${row.session}`;
+      const { submittedAt, session } = row;
+      const key = `${epochMs} ${session}`;
       const end = row.endedAt === -1 ? Number.POSITIVE_INFINITY : row.endedAt;
-      const firstAt = Math.max(row.submittedAt, endedAt.get(key) ?? row.submittedAt);
+      const firstAt = Math.max(submittedAt, endedAt.get(key) ?? submittedAt);
       const freeAt = Math.max(firstAt, end);
       endedAt.set(key, freeAt);
-      const ranMs = isAbortedCellRow(row) ? row.steps[CELL_STEP_INDEX.lost]! : 0;
-      const delayMs = Math.max(0, delays.of(key, row, freeAt) - ranMs);
-      const waitedMs = delayMs + row.steps[CELL_STEP_INDEX.suspended]!;
+      // Without the earlier gateway's record, nobody knows how long an adopted cell has waited.
+      const shown = shownSteps(row);
+      const steps = row.isAdopted ? shown.with(CELL_STEP_INDEX.gateway, 0) : shown;
+      const delayMs = delays.of(key, { submittedAt, steps }, freeAt);
+      const waitedMs = delayMs + steps[CELL_STEP_INDEX.suspended]!;
       const isInRange = epochMs + firstAt <= untilMs && epochMs + end >= fromMs;
-      if (waitedMs >= MIN_WAIT_MS && isInRange && known.has(row.session))
-        found.push({ stretch, row, delayMs, waitedMs, firstAt });
+      if (waitedMs >= MIN_WAIT_MS && isInRange && known.has(session))
+        found.push({ segment, row, waitedMs });
     }
   }
   return found
     .sort((a, b) => b.waitedMs - a.waitedMs)
     .slice(0, MAX_WAITS)
-    .map((each) => waitOf(each, stretches));
+    .map(waitOf);
 }
 
-function waitOf(found: Found, stretches: readonly HistorySegment[]): LongWait {
-  const { stretch, row, waitedMs } = found;
-  const { id, path, user } = stretch.sessions.find(({ session }) => session === row.session)!;
-  const resumptions = stretches
-    .filter(({ epochMs }) => epochMs === stretch.epochMs)
-    .flatMap((each) => each.resumptions ?? [])
-    .filter(({ session, cell }) => session === row.session && cell === row.cell);
-  const at = Math.floor(stretch.epochMs + lastMomentOf(found, resumptions));
-  return { id, path, user, waitedMs, at, cell: cellViewInSegment(row, stretch, id) };
-}
-
-/** The last moment of the longest part of a cell's wait: its delay, or one of its suspensions. */
-function lastMomentOf(found: Found, resumptions: readonly CellResumption[]): number {
-  const { stretch, row, delayMs, waitedMs, firstAt } = found;
-  // A record has no times of suspensions, and shows all waiting before the run.
-  if (stretch.resumptions === undefined) return firstAt + waitedMs - 1;
-  const end = row.endedAt === -1 ? stretch.samples.at(-1)!.at : row.endedAt;
-  const pauses = [...resumptions, { at: end, suspendedMs: row.steps[CELL_STEP_INDEX.suspended]! }];
-  // The scheduler counts a cell as running while its host prepares it.
-  const queuedMs = ON_HOST.reduce((ms, step) => ms - row.steps[step]!, delayMs);
-  let longest = { at: firstAt + (queuedMs >= MIN_WAIT_MS ? queuedMs : delayMs), ms: delayMs };
-  for (const [index, { at, suspendedMs }] of pauses.entries()) {
-    const ms = suspendedMs - (pauses[index - 1]?.suspendedMs ?? 0);
-    if (ms > longest.ms) longest = { at, ms };
-  }
-  return longest.at - 1;
+function waitOf({ segment, row, waitedMs }: Found): LongWait {
+  const { id, path, user } = segment.sessions.find(({ session }) => session === row.session)!;
+  const cell = cellViewInSegment(row, segment, id);
+  const isOwn = (cause: string): boolean =>
+    cause === 'kernel-busy' || (cause === 'gateway' && row.isAdopted);
+  const { cause, ms, untilAt } = cell.waits.find((part) => !isOwn(part.cause)) ?? cell.waits[0]!;
+  const largestPart = { cause, ms: Math.min(ms, waitedMs) };
+  return { id, path, user, waitedMs, largestPart, at: Math.floor(untilAt - 1), cell };
 }

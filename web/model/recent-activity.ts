@@ -1,4 +1,4 @@
-import { isFailureOutcome } from '../../core/status/cell-or-job-outcome.ts';
+import { type CellOrJobOutcome, isFailureOutcome } from '../../core/status/cell-or-job-outcome.ts';
 import type { ActivityEvent } from './view-types.ts';
 
 /** How many of the latest events a view has, and how many earlier notable ones besides. */
@@ -11,15 +11,17 @@ const NOTABLE: ReadonlySet<ActivityEvent['kind']> = new Set([
   'moved',
 ]);
 
-type Event = Pick<ActivityEvent, 'kind' | 'outcome'>;
-
 /**
  * The events that the activity log keeps, oldest first like `all`. A class runs hundreds of cells
  * in minutes, so failures, shutdowns and moves are kept longer than other events.
  */
-export function recentActivityOf<E extends Event>(all: readonly E[]): E[] {
-  const notable = all
-    .slice(0, -MAX_RECENT)
-    .filter(({ kind, outcome }) => NOTABLE.has(kind) || (outcome && isFailureOutcome(outcome)));
+export function recentActivityOf<E extends Pick<ActivityEvent, 'kind'>>(
+  all: readonly E[],
+  outcomeOf: (event: E) => CellOrJobOutcome | undefined,
+): E[] {
+  const notable = all.slice(0, -MAX_RECENT).filter((event) => {
+    const outcome = outcomeOf(event);
+    return NOTABLE.has(event.kind) || (outcome && isFailureOutcome(outcome));
+  });
   return [...notable.slice(-MAX_NOTABLE), ...all.slice(-MAX_RECENT)];
 }

@@ -48,7 +48,7 @@ export function followJournalWhile(isShown: () => boolean): void {
 }
 
 /**
- * Starts the web worker that replays the journal and fills the signals above. The page only renders
+ * Starts the web worker that reads the journal and fills the signals above. The page only renders
  * those signals.
  */
 function startModelWorker(): Worker {

@@ -1,19 +1,21 @@
 import type { DelayStep, RunStep } from '../../core/cell-step-names.ts';
 import type { HostRefusal } from '../../core/delay-reasons.ts';
+import type { PlannerWaitCause } from '../../core/state/cell-plan-types.ts';
 import type { CellOrJobOutcome } from '../../core/status/cell-or-job-outcome.ts';
 import type { NotebookState } from '../../core/status/notebook-state.ts';
+import type { WaitCause } from '../../core/status/wait-causes.ts';
 import type { NamedClusterGpuUsage } from '../../live/protocol/api/gpu-usage.ts';
 
 /**
  * The whole cluster at one moment, as plain data for the page to render. It is built from the
- * replayed scheduler's state, or else from the run's record. Times are ms since the epoch.
+ * history lines of the journal. Times are ms since the epoch.
  */
 export interface DashboardView {
   /** the moment that is shown */
   readonly at: number;
   /** true for a past moment; false while following the live system */
   readonly isPast: boolean;
-  /** why the run could not be replayed and only its recorded outcomes are shown; '' if replayed */
+  /** says what the record of an older run lacks; '' if it is complete */
   readonly note: string;
   /** sections that the page hides because the run recorded no data for them */
   readonly unrecorded: readonly ('hosts' | 'notebooks')[];
@@ -26,8 +28,8 @@ export interface DashboardView {
   readonly mbPerGb: number;
   /** open notebooks, in order of opening */
   readonly notebooks: readonly DashboardNotebook[];
-  /** waiting cells, in queue order */
-  readonly waiting: readonly CellView[];
+  /** ids of the notebooks whose cells are first in the queue for GPUs, in order */
+  readonly waiting: readonly string[];
   /** cells of the notebook that the user has selected, newest first */
   readonly cells: readonly CellView[];
   /** the selected notebook, if it was closed before this moment */
@@ -99,7 +101,10 @@ export interface DashboardReplica {
 export interface CellView {
   /** id of the notebook that the cell belongs to */
   readonly notebook: string;
+  /** as `cell_index` in cells.csv */
   readonly cell: number;
+  /** the number beside the cell in its notebook; undefined if it has none, or none was recorded */
+  readonly count?: number | undefined;
   /** present until the cell has ended */
   readonly state?: NotebookState | undefined;
   /** present once the cell has ended */
@@ -119,6 +124,20 @@ export interface CellView {
   readonly steps: readonly CellStepDuration[];
   /** hosts that could not run the cell when it began to wait; see `HOST_REFUSALS` */
   readonly refusals: readonly HostRefusalView[];
+  /** the number of further hosts, whose reasons were not recorded */
+  readonly unlistedHosts: number;
+  /** the cell's delay and suspensions so far by their causes, largest first */
+  readonly waits: readonly WaitPartView[];
+  /** what the cell waits for at the shown moment, and the planner's rule that holds it back */
+  readonly waitsFor?: WaitCause;
+  readonly rule?: PlannerWaitCause;
+}
+
+/** All the time that a cell has waited for one cause, and when it last did. */
+export interface WaitPartView {
+  readonly cause: WaitCause;
+  readonly ms: number;
+  readonly untilAt: number;
 }
 
 /** The time that a cell spent in one phase, such as queueing or running. */

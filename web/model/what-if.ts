@@ -1,10 +1,12 @@
 import { hostCountBoundsOf } from '../../core/config/config.ts';
 import type { Config, PartialConfig } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
+import type { GpuTime } from '../../core/record/history/reader.ts';
+import { advanceTotals } from '../../core/state/cluster-totals.ts';
 import type { SchedulerState } from '../../core/state/state.ts';
 import type { FinishedSimulation } from '../../sim/record/end-of-run-files.ts';
 import type { RecorderCsvWriters } from '../../sim/record/recorder.ts';
-import { largestHostOptions } from '../../sim/recorded/gpu-memory.ts';
+import { largestHostOptions, missingGpuMemoryText } from '../../sim/recorded/gpu-memory.ts';
 import { mergeRecordings } from '../../sim/recorded/merge-recordings.ts';
 import { recordedWorkToTrace } from '../../sim/recorded/recording-to-trace.ts';
 import type { WhatIfBasis } from '../../sim/recorded/what-if-input.ts';
@@ -49,10 +51,15 @@ export function whatIfBasisOfJournal(
     config.gpusPerHost === 0
       ? largestHostOptions(parts.flatMap((part) => part.hostSizes ?? []))
       : {},
-    parts.at(-1)?.sharedMemory?.config ?? {},
+    parts.findLast((part) => part.sharedMemory)?.sharedMemory?.config ?? {},
     workload.options,
   );
-  return { trace: workload.trace, options, policy, epochMs };
+  const note = missingGpuMemoryText(
+    recordings
+      .filter((part) => part.lacksMemory && part.epochMs + part.untilMs > fromMs)
+      .map((part) => [Math.max(fromMs, segmentStartMs(part)), part.epochMs + part.untilMs]),
+  );
+  return { trace: workload.trace, options, policy, epochMs, ...(note && { note }) };
 }
 
 /**
@@ -114,7 +121,12 @@ class ChartOutput implements SimulationOutputSink {
 
   open(): RecorderCsvWriters {
     const before = (at: number, state: SchedulerState | undefined): void => {
-      this.#sampler ??= state && new GpuTimeSampler(state);
+      this.#sampler ??=
+        state &&
+        new GpuTimeSampler(state.now, {
+          gpuTimeAt: (time) => gpuTimeOf(state, time),
+          memory: () => undefined,
+        });
       this.#sampler?.before(at);
     };
     return { timeline: { before, finish: () => undefined, warnings: () => [] } };
@@ -123,4 +135,11 @@ class ChartOutput implements SimulationOutputSink {
   close({ endMs }: FinishedSimulation): void {
     if (this.#sampler) this.samples = [...this.#sampler.list, this.#sampler.upTo(endMs)];
   }
+}
+
+function gpuTimeOf({ totals: now, config }: SchedulerState, at: number): GpuTime {
+  const totals = { ...now };
+  advanceTotals(totals, at, config.replicas);
+  const { provisionedGpuMs, boundGpuMs, allocatedGpuMs, demandedGpuMs } = totals;
+  return { at: totals.at, provisionedGpuMs, boundGpuMs, allocatedGpuMs, demandedGpuMs };
 }

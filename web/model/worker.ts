@@ -1,9 +1,9 @@
 import pLimit from 'p-limit';
 import { NbosError } from '../../core/errors.ts';
 import type { Policy } from '../../core/policies/policy.ts';
+import type { JournalLine } from '../../core/record/journal.ts';
 import { basisFromJson } from '../../sim/recorded/what-if-input.ts';
 import { JournalFollower } from './journal-follower.ts';
-import type { DashboardJournalLine } from './journal-part.ts';
 import type { PageToWorkerMessage, WorkerToPageMessage } from './messages.ts';
 import type { JournalPartInfo } from './past-views.ts';
 import { knownPolicies, registerPolicy } from './policy-registry.ts';
@@ -42,7 +42,7 @@ const follower = new JournalFollower({
   lines: async (part) => {
     const text = await (await asked(`parts/${part}`)).text();
     // Parsing one array is faster than parsing each line.
-    return JSON.parse(`[${text.trimEnd().replaceAll('\n', ',')}]`) as DashboardJournalLine[];
+    return JSON.parse(`[${text.trimEnd().replaceAll('\n', ',')}]`) as JournalLine[];
   },
   basis: async () => {
     const response = await fetch('../nbos/what-if-basis');
@@ -131,10 +131,11 @@ async function rememberCode(): Promise<void> {
  */
 async function take(part: string, data: string): Promise<void> {
   try {
-    const lines = JSON.parse(data) as DashboardJournalLine[];
+    const lines = JSON.parse(data) as JournalLine[];
     for (const line of lines)
       if (line.t === 'start') {
-        await learn(line.policy);
+        // Only a what-if needs the policy, and says so if it is missing.
+        await learn(line.policy).catch(() => undefined);
         const isRestarted = epochMs !== 0 && epochMs !== line.epochMs;
         if (isRestarted && code !== undefined && ((await ownCode()) ?? code) !== code)
           notify({ isOutdated: true });

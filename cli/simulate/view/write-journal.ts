@@ -1,20 +1,16 @@
 import { readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { SchedulerEvent } from '../../../core/events.ts';
+import { hasHistoryLines } from '../../../core/record/history/convert-old-part.ts';
 import {
-  JOURNAL_VERSION,
-  type JournalLine,
-  type JournalSessionLine,
-  type JournalStart,
-} from '../../../core/record/journal.ts';
+  sourceOfOlderRecord,
+  writeOlderRecord,
+} from '../../../core/record/history/from-older-record.ts';
+import { HistoryRecorder } from '../../../core/record/history/recorder.ts';
+import { JOURNAL_VERSION } from '../../../core/record/journal.ts';
+import type { RecordedRunHistory } from '../../../core/record/recorded-run-history.ts';
 import {
-  type HistoryViewMessage,
-  notReplayedText,
-  type RecordedRunHistory,
-} from '../../../core/record/recorded-run-history.ts';
-import type { SchedulerCore } from '../../../core/scheduler.ts';
-import {
-  journalPartHistory,
+  type JournalPart,
+  linesWithHistory,
   readJournal,
   whyReplayDiverges,
 } from '../../../experiments/fidelity/read-journal.ts';
@@ -25,181 +21,122 @@ import {
 import { journalFileName } from '../../../live/gateway/index.ts';
 import type { ParsedArguments } from '../../arguments.ts';
 import { loadRepeatableRun, type RepeatableRun, repeatRun } from '../repeat-run.ts';
+import { HistoryPartWriter, type ViewedRun } from './part-writer.ts';
 
-const PART_EVENTS = 20_000;
-const PART_CELLS = 10_000;
-
-/**
- * Writes a simulated run into `folder` as files for the dashboard. If a rerun matches the run's
- * reports, writes a journal in the gateway's format and returns ''. Otherwise writes the data of
- * the reports, and returns a note on why the run could not be reproduced.
- */
+/** Writes the history of a simulated run into `folder`; see `writeRunHistory`. */
 export async function writeSimulatedJournal(
   given: ParsedArguments,
   folder: string,
   run: string,
 ): Promise<string> {
-  const history = await readHistoryFromReports(run);
-  const again = await loadRepeatableRun(given, run);
-  if (typeof again === 'string') return writeRecord(folder, history, again);
-  let writer: JournalPartWriter | undefined;
-  const why = await repeatRun(given, again, history, {
-    watch: ({ core }) => {
-      writer = new JournalPartWriter(folder, again, core);
-      return writer.event.bind(writer);
-    },
-  });
-  writer?.close();
-  if (why === '') return '';
-  for (const name of readdirSync(folder)) rmSync(join(folder, name));
-  return writeRecord(folder, history, why);
+  return writeRunHistory(given, folder, run, await loadRepeatableRun(given, run));
 }
 
 /**
- * Writes a recorded live run into `folder` as files for the dashboard. A journal part that the
- * current scheduler cannot reproduce is replaced by its recorded outcomes, taken from the run's
- * reports if they cover that part, else from the journal. Returns a note if so, else ''.
+ * Repeats a simulation, which records the same lines as a gateway, and returns ''. If `again` says
+ * why it cannot be repeated, or the repetition does not match the run's reports, it makes the lines
+ * from those reports, and returns a note that says so.
+ */
+export async function writeRunHistory(
+  given: ParsedArguments,
+  folder: string,
+  run: string,
+  again: RepeatableRun | string,
+): Promise<string> {
+  const history = await readHistoryFromReports(run);
+  if (typeof again === 'string') return writeFromReports(folder, history, again);
+  const parts = new HistoryPartWriter(folder, viewedSimulation(again));
+  let lastAt = 0;
+  const why = await repeatRun(given, again, history, {
+    watch: ({ core }) => {
+      const recorder = new HistoryRecorder(core.state, parts.records, { isSimulated: true });
+      parts.begin(0, recorder.source(false));
+      return (event, effects) => {
+        if (event.at > lastAt) parts.beginNextPartIfFull();
+        lastAt = event.at;
+        recorder.after(event, effects);
+        recorder.flush();
+      };
+    },
+  });
+  if (why === '') {
+    parts.close(Math.max(lastAt, again.config.untilMs > 0 ? history.untilMs : 0));
+    return '';
+  }
+  for (const name of readdirSync(folder)) rmSync(join(folder, name));
+  return writeFromReports(folder, history, why);
+}
+
+function viewedSimulation({ trace, policyName, config }: RepeatableRun): ViewedRun {
+  const { sessions, users } = trace;
+  return {
+    policy: policyName,
+    config,
+    epochMs: epochOfOrigin(trace.originMs),
+    sessionLine: (session) => {
+      const id = sessions.ids[session]!;
+      const user = users[sessions.user[session]!]!;
+      return { t: 'session', session, kernel: id, user, path: id, name: '' };
+    },
+    hostName: () => undefined,
+  };
+}
+
+/**
+ * Writes the history of a live run into `folder`, for the dashboard. Parts from before history
+ * lines are converted. If today's scheduler does not repeat one, its lines are made from the run's
+ * reports if those cover it, else from its decisions. Returns a note if so, else ''.
  */
 export async function writeRecordedJournal(folder: string, run: string): Promise<string> {
   const parts = await readJournal(run);
-  const whys = parts.map(whyReplayDiverges);
+  const whys = parts.map((part) => (hasHistoryLines(part.start) ? '' : whyReplayDiverges(part)));
   const reports = whys.some(Boolean) ? await readHistoryFromReports(run) : undefined;
-  const isReported = ({ start }: (typeof parts)[number]): boolean =>
+  const isReported = ({ start }: JournalPart): boolean =>
     start.epochMs === reports?.epochMs && reports.hosts.length > 0;
   const replaced = parts.findLastIndex((part, at) => isReported(part) && whys[at] !== '');
   let note = '';
-  for (const [at, part] of parts.entries()) {
-    const { start, lines } = part;
-    if (replaced !== -1 && isReported(part)) continue;
-    if (whys[at] !== '') note = writeRecord(folder, journalPartHistory(part), whys[at]!);
-    else writePart(folder, start.epochMs, start.snapshot?.now ?? 0, [start, ...lines]);
-  }
+  for (const part of parts)
+    if (replaced === -1 || !isReported(part)) note = writePart(folder, part) ?? note;
   if (reports === undefined || replaced === -1) return note;
   // Take the hosts' names from the journal, because the CSV reports identify hosts only by number.
   const names = new Map(parts.filter(isReported).flatMap((part) => [...part.hosts]));
   const hosts = reports.hosts.map((host) => ({ ...host, name: names.get(host.host) ?? host.name }));
-  return writeRecord(folder, { ...reports, hosts }, whys[replaced]!);
+  return writeFromReports(folder, { ...reports, hosts }, whys[replaced]!);
 }
 
-/**
- * Writes a run's recorded history as one file per time range, so that the dashboard holds only
- * about PART_CELLS cells at once. Returns the note to show to the user.
- */
-function writeRecord(folder: string, history: RecordedRunHistory, why: string): string {
-  const note = notReplayedText(why, history);
-  const { policy, config, epochMs, missing, isSimulated } = history;
-  let cells = [...history.cells];
-  const ends = Float64Array.from(cells, ({ endedAt }) => endedAt).sort();
-  const cuts = ends.filter((at, index) => at > history.fromMs && (index + 1) % PART_CELLS === 0);
-  let fromMs = history.fromMs;
-  for (const cut of new Set([...cuts, history.untilMs])) {
-    // Times are whole milliseconds, so cutting at a half millisecond puts the end of each cell into
-    // exactly one file.
-    const untilMs = cut === history.untilMs ? cut : cut + 0.5;
-    const isIn = (since: number, until: number): boolean =>
-      since <= untilMs && (until === -1 || until >= fromMs);
-    cells = cells.filter(({ endedAt }) => endedAt === -1 || endedAt >= fromMs);
-    const part = {
-      policy,
-      config,
-      epochMs,
-      missing,
-      isSimulated,
-      fromMs,
-      untilMs,
-      hosts: history.hosts.filter(({ requestedAt, endAt }) => isIn(requestedAt, endAt)),
-      sessions: history.sessions.filter(({ openedAt, closedAt }) => isIn(openedAt, closedAt)),
-      cells: cells.filter(({ submittedAt }) => submittedAt <= untilMs),
-      levels: history.levels,
-    };
-    writePart(folder, epochMs, Math.ceil(fromMs), [{ t: 'record', note, history: part }]);
-    fromMs = untilMs;
-  }
-  return note;
+/** Writes a part without the scheduler's events, which no page reads. Returns its note, if any. */
+function writePart(folder: string, part: JournalPart): string | undefined {
+  const { snapshot, ...start } = part.start;
+  const all = linesWithHistory(part);
+  const lastEvent = all.findLast(({ t }) => t === 'event');
+  // The last event tells when the part ends.
+  const lines = all.filter((line) => line.t !== 'event' || line === lastEvent);
+  const text = [{ ...start, v: JOURNAL_VERSION }, ...lines].map((line) => JSON.stringify(line));
+  const name = journalFileName(start.epochMs, snapshot?.now ?? 0);
+  writeFileSync(join(folder, `${name}.ndjson`), `${text.join('\n')}\n`);
+  return lines.find((line) => line.t === 'history')?.note;
 }
 
-function writePart(
-  folder: string,
-  epochMs: number,
-  fromMs: number,
-  lines: readonly (JournalLine | HistoryViewMessage)[],
-): void {
-  const text = lines.map((line) => `${JSON.stringify(line)}\n`).join('');
-  writeFileSync(join(folder, `${journalFileName(epochMs, fromMs)}.ndjson`), text);
-}
-
-/**
- * Writes a simulation's events in the format of a gateway's journal, so that the dashboard can
- * replay them. The events are split into files; each after the first begins with a scheduler
- * snapshot.
- */
-export class JournalPartWriter {
-  readonly #folder: string;
-  readonly #run: RepeatableRun;
-  readonly #core: SchedulerCore;
-  readonly #open = new Map<number, JournalSessionLine>();
-  #from = -1;
-  #lines: string[] = [];
-  #events = 0;
-  #bytes = 0;
-  #snapshotBytes = 0;
-
-  constructor(folder: string, run: RepeatableRun, core: SchedulerCore) {
-    this.#folder = folder;
-    this.#run = run;
-    this.#core = core;
-    this.#begin({});
-  }
-
-  #begin(from: Pick<JournalStart, 'snapshot'>): void {
-    const { trace, policyName: policy, config } = this.#run;
-    this.#from = from.snapshot === undefined ? 0 : Math.max(this.#from + 1, this.#core.state.now);
-    const epochMs = epochOfOrigin(trace.originMs);
-    this.#events = 0;
-    this.#bytes = 0;
-    this.#line({ t: 'start', v: JOURNAL_VERSION, policy, config, epochMs, ...from });
-    this.#snapshotBytes = this.#bytes;
-    for (const session of this.#open.values()) this.#line(session);
-  }
-
-  #line(line: JournalLine): void {
-    const text = JSON.stringify(line);
-    this.#lines.push(text);
-    this.#bytes += text.length;
-  }
-
-  event(event: SchedulerEvent): void {
-    const { inBatch } = this.#core.state;
-    if (event.kind === 'session-opened') this.#named(event.session);
-    else if (event.kind === 'session-closed') this.#open.delete(event.session);
-    this.#line({ t: 'event', event, ...(inBatch ? { more: true } : {}) });
-    this.#events++;
-    const isFull = this.#events >= PART_EVENTS && this.#bytes > 2 * this.#snapshotBytes;
-    if (!inBatch && isFull) {
-      this.close();
-      this.#begin({ snapshot: this.#core.snapshot() });
-    }
-  }
-
-  #named(session: number): void {
-    const { sessions, users } = this.#run.trace;
-    const id = sessions.ids[session]!;
-    const user = users[sessions.user[session]!]!;
-    const line: JournalSessionLine = {
-      t: 'session',
-      session,
-      kernel: id,
-      user,
-      path: id,
-      name: '',
-    };
-    this.#open.set(session, line);
-    this.#line(line);
-  }
-
-  close(): void {
-    const name = journalFileName(epochOfOrigin(this.#run.trace.originMs), this.#from);
-    writeFileSync(join(this.#folder, `${name}.ndjson`), `${this.#lines.join('\n')}\n`);
-    this.#lines = [];
-  }
+/** Returns the note to show to the user. */
+function writeFromReports(folder: string, history: RecordedRunHistory, why: string): string {
+  const { policy, config, epochMs, fromMs } = history;
+  const sessions = new Map(history.sessions.map((each) => [each.session, each]));
+  const hostNames = new Map(history.hosts.map(({ host, name }) => [host, name]));
+  const parts = new HistoryPartWriter(folder, {
+    policy,
+    config,
+    epochMs,
+    sessionLine: (session) => {
+      const { id: kernel, user, path } = sessions.get(session)!;
+      return { t: 'session', session, kernel, user, path, name: '' };
+    },
+    hostName: (host) => hostNames.get(host),
+  });
+  const source = sourceOfOlderRecord(history, why);
+  for (const at of writeOlderRecord(history, parts.records))
+    if (parts.hasBegun) parts.beginNextPartIfFull();
+    else if (at >= fromMs) parts.begin(fromMs, source);
+  if (!parts.hasBegun) parts.begin(fromMs, source);
+  parts.close(history.untilMs);
+  return source.note!;
 }

@@ -78,7 +78,8 @@ export class GpuMemoryMonitor {
     if (gpus.length === 0) return {};
     const outsiders = this.#parts.meter.outsiders();
     const parkableMb = this.#parkableMb;
-    return { gpuReport: { gpus, outsiders, isStale: !isCurrent, contextMb, parkableMb } };
+    const kernels = this.#parts.meter.heldByKernel();
+    return { gpuReport: { gpus, kernels, outsiders, isStale: !isCurrent, contextMb, parkableMb } };
   }
 
   /** Resolves after a reading that began after this call. One reading runs at a time. */

@@ -2,6 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import { NO_MEMBER, type RaftMessage, type RaftRoleStatus } from '../../../core/raft/index.ts';
 import type { MemoryClaim } from '../../../core/state/gpu.ts';
+import { HOST_WAIT_TEXTS } from '../../../core/status/wait-causes.ts';
 import { runInBackground } from '../../../util/async/background.ts';
 import { cellOrJobNoun } from '../../protocol/api/job-types.ts';
 import { isFromGuestClient } from '../../protocol/jupyter/guest-client-metadata.ts';
@@ -811,9 +812,9 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
   position(): ReplicaHeartbeat {
     const gpuIdleMs = this.#options.devices.idleMs?.() ?? 0;
     const gpuMemory = this.#options.devices.memory?.();
-    const { slowHandover } = this.#supervisor;
+    const handover = this.#supervisor.slowHandover;
     return {
-      ...(slowHandover !== '' && { loading: slowHandover }),
+      ...(handover && { loading: HOST_WAIT_TEXTS[handover], handover }),
       ...this.#reporter.position(),
       ...(gpuMemory && { gpuMemory }),
       ...(gpuIdleMs > 0 ? { gpuIdleMs } : {}),

@@ -1,5 +1,6 @@
 import { NbosError } from '../../../core/errors.ts';
 import type { MemoryClaim } from '../../../core/state/gpu.ts';
+import type { HostWaitCause } from '../../../core/status/wait-causes.ts';
 import { runInBackground } from '../../../util/async/background.ts';
 import { KERNEL_DEATH_LOG_MESSAGE } from '../../protocol/exit-diagnosis.ts';
 import type { StartEntry } from '../../protocol/log/entries.ts';
@@ -54,12 +55,12 @@ const MAX_LOAD_WAIT_MS = 300_000;
 /** A cell that takes longer to get onto its GPUs is told why. */
 const SLOW_HANDOVER_MS = 5_000;
 /** What a cell's user is told while the cell waits for one of these tasks of its own kernel. */
-const SLOW_TASKS: Partial<Record<SupervisorTask['to'], string>> = {
-  'prepare-undo': 'the variables are being saved or verified, so that it can be undone',
-  restore: 'its GPU memory is coming back from RAM',
-  park: 'its notebook was being parked for another one, and comes back afterwards',
-  save: 'the variables on its GPU are being saved',
-  'finish-save': 'the variables on its GPU are being saved',
+const SLOW_TASKS: Partial<Record<SupervisorTask['to'], HostWaitCause>> = {
+  'prepare-undo': 'saving-for-undo',
+  restore: 'restoring',
+  park: 'parking',
+  save: 'saving',
+  'finish-save': 'saving',
 };
 
 export type CellGpuParameters = Pick<CellRunRequest, 'devices' | 'cards' | 'budget'>;
@@ -151,13 +152,12 @@ export class Supervisor {
   }
 
   /** Why a cell that has been given GPUs is slow to get onto them, for its user; otherwise ''. */
-  get slowHandover(): string {
+  get slowHandover(): HostWaitCause | undefined {
     const { cell, task } = this.state;
     if (cell?.phase.kind !== 'preparing' || this.#deps.now() - cell.acceptedAt < SLOW_HANDOVER_MS)
-      return '';
-    if (task?.to === 'open' && this.#deps.devices.isTryingParking())
-      return 'its host is testing its GPU driver first';
-    const forRoom = this.#deps.devices.awaitsOthers() ? 'other notebooks make room on its GPU' : '';
+      return undefined;
+    if (task?.to === 'open' && this.#deps.devices.isTryingParking()) return 'testing-driver';
+    const forRoom = this.#deps.devices.awaitsOthers() ? 'making-room' : undefined;
     return (task && SLOW_TASKS[task.to]) ?? forRoom;
   }
 

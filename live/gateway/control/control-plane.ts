@@ -131,8 +131,13 @@ export interface ControlPlaneObservers {
   named(kernel: LiveKernel): void;
   /** Called at each check of the hosts' heartbeats. */
   tick(): void;
-  /** A cell or job has ended. `owner` is given for a job. */
-  ended(session: number, cell: number, outcome: CellOrJobOutcome, owner?: string): void;
+  /** A cell or job has ended. `owner` is given for a job, and `count` for a numbered cell. */
+  ended(
+    session: number,
+    cell: number,
+    outcome: CellOrJobOutcome,
+    about: { owner?: string; count?: number | undefined },
+  ): void;
   /** A kernel was deleted. */
   removed(kernel: string): void;
   /** The set of drained hosts has changed. */

@@ -287,7 +287,9 @@ export class JobRunner {
     if (end === undefined || this.#session === undefined) return;
     const { cause = null, exitCode } = end;
     const outcome = outcomeOfEnding({ kind: 'job', state: this.#finalState, cause, exitCode });
-    this.#parts.controlPlane.recordOutcome(this.#session, WHOLE_JOB_CELL_NUMBER, outcome, user.id);
+    this.#parts.controlPlane.recordOutcome(this.#session, WHOLE_JOB_CELL_NUMBER, outcome, {
+      owner: user.id,
+    });
   }
 
   #perform(effect: JobEffect): void {

@@ -2,6 +2,7 @@ import { readdirSync } from 'node:fs';
 import { type FileHandle, open } from 'node:fs/promises';
 import { join } from 'node:path';
 import { ConditionWaiters } from '../condition-waiters.ts';
+import { type NamedPolicy, OldJournalParts } from './old-journal-parts.ts';
 
 /** A file of a journal. */
 export interface JournalPartFile {
@@ -52,11 +53,14 @@ export function listJournalFiles(folder: string): JournalPartFile[] {
  */
 export class JournalChunkReader {
   readonly folder: string;
+  readonly old: OldJournalParts;
   #last: (JournalPosition & { readonly piece: JournalChunk }) | undefined;
   readonly #waiters = new ConditionWaiters();
 
-  constructor(folder: string) {
+  /** `own` is needed to convert old parts that a policy file has decided. */
+  constructor(folder: string, own?: NamedPolicy) {
     this.folder = folder;
+    this.old = new OldJournalParts(folder, own);
   }
 
   list(): JournalPartFile[] {

@@ -7,6 +7,9 @@ import pLimit from 'p-limit';
 import type { Logger } from 'pino';
 import type { SchedulerEffect } from '../../../core/effects.ts';
 import type { SchedulerEvent } from '../../../core/events.ts';
+import type { DriverGpuReading } from '../../../core/gpus/driver-memory.ts';
+import { HistoryLineWriter } from '../../../core/record/history/line-writer.ts';
+import { HistoryRecorder } from '../../../core/record/history/recorder.ts';
 import {
   buildJournalEventLine,
   effectsTextForHash,
@@ -18,6 +21,7 @@ import {
   type JournalOutcome,
   type JournalSessionLine,
   type JournalStart,
+  WHOLE_JOB_CELL_NUMBER,
 } from '../../../core/record/journal.ts';
 import type { SchedulerCore } from '../../../core/scheduler.ts';
 import {
@@ -66,7 +70,7 @@ const FLUSH_MS = 50;
 const HASH_EVERY = 1000;
 
 /**
- * Records the scheduler's events and effects for replays and statistics, as NDJSON files ("parts")
+ * Records what the pages show, and the scheduler's events and decisions, as NDJSON files ("parts")
  * written in batches. Losing its tail, or all of it, loses no kernel or cell.
  */
 export class JournalRecorder {
@@ -104,12 +108,17 @@ export class JournalRecorder {
    */
   #brokenUntil = 0;
   #isClosed = false;
+  /** undefined after an error in recording, until the next journal file begins */
+  #history: { readonly writer: HistoryLineWriter; readonly recorder: HistoryRecorder } | undefined;
+  /** the time of the latest line that no event has caused, on the scheduler's clock */
+  #sampledAt = 0;
 
   constructor(options: JournalOptions) {
     this.#options = options;
     this.#limits = { ...JOURNAL_LIMITS, ...options.limits };
     mkdirSync(options.folder, { recursive: true, mode: 0o700 });
-    this.parts = new JournalChunkReader(options.folder);
+    const own = { name: options.policy, policy: options.core.state.policy };
+    this.parts = new JournalChunkReader(options.folder, own);
     this.#part = journalFileName(options.epochMs, 0);
     this.#begin({});
   }
@@ -133,7 +142,35 @@ export class JournalRecorder {
     });
     this.#startBytes = this.#bytes;
     for (const named of [...this.#hosts.values(), ...this.#sessions.values()]) this.#line(named);
+    this.#beginHistory();
     for (const line of this.#kernels.values()) this.#line(line);
+  }
+
+  #beginHistory(): void {
+    const { state } = this.#options.core;
+    if (this.#history === undefined) {
+      // What the recorder finds at its start goes into the `history` line.
+      const writer = new HistoryLineWriter((line) => this.#history && this.#line(line));
+      this.#history = { writer, recorder: new HistoryRecorder(state, writer) };
+    }
+    const { writer, recorder } = this.#history;
+    this.#line(writer.header(state.now, recorder.source(true)));
+  }
+
+  /** An error here must not stop the scheduler. It ends the journal file, like a write error. */
+  #record(work: (recorder: HistoryRecorder) => void): void {
+    try {
+      if (this.#history !== undefined) work(this.#history.recorder);
+    } catch (error) {
+      this.#options.log.error({ err: error }, 'the history cannot be recorded for now');
+      this.#history = undefined;
+      this.#brokenUntil = performance.now() + this.#limits.againMs;
+    }
+  }
+
+  #flushHistory(): void {
+    const at = Math.max(this.#sampledAt, this.#options.core.state.now);
+    this.#record((recorder) => recorder.flush(at));
   }
 
   #dropOld(): void {
@@ -150,6 +187,7 @@ export class JournalRecorder {
 
   /** Begins a new journal file with a snapshot of the scheduler's state. */
   #next(): void {
+    this.#flushHistory();
     if (this.#brokenUntil === 0) this.#hashLine();
     void this.flush();
     void this.#fileQueue(() => this.#close());
@@ -175,12 +213,13 @@ export class JournalRecorder {
     }
     if (event.kind === 'host-lost' || event.kind === 'host-released')
       this.#hosts.delete(event.host);
+    this.#line(buildJournalEventLine(event, effects));
+    this.#record((recorder) => recorder.after(event, effects));
     const now = performance.now();
     if (this.#brokenUntil > 0) {
       if (now > this.#brokenUntil) this.#next();
       return;
     }
-    this.#line(buildJournalEventLine(event, effects));
     this.#hash.update(effectsTextForHash(effects));
     if (++this.#events % HASH_EVERY === 0) this.#hashLine();
     const { partEvents, partBytes, partMs } = this.#limits;
@@ -203,10 +242,21 @@ export class JournalRecorder {
     const line: JournalKernelFactsLine = { t: 'kernel', user, ...known };
     this.#kernels.set(line.session, line);
     this.#line(line);
+    this.#sampledAt = line.at;
+    this.#record((recorder) => recorder.noteKernel(line.session, line.facts));
+  }
+
+  driverMemory(at: number, host: number, gpus: readonly DriverGpuReading[]): void {
+    this.#sampledAt = at;
+    this.#flushHistory();
+    this.#history?.writer.driverMemory(at, host, gpus);
   }
 
   /** `owner` is needed for a job, whose outcome may follow the end of its session. */
   outcome(ended: Omit<JournalOutcome, 't' | 'user'>, owner = ''): void {
+    // For these outcomes, readers must know whether the scheduler has the cell.
+    if (ended.cell === WHOLE_JOB_CELL_NUMBER || ended.outcome.is === 'stopped')
+      this.#flushHistory();
     this.#line({ t: 'outcome', user: this.#sessions.get(ended.session)?.user ?? owner, ...ended });
   }
 
@@ -231,6 +281,7 @@ export class JournalRecorder {
 
   /** Resolves when all lines so far are written, or writing has failed. */
   flush(): Promise<void> {
+    this.#flushHistory();
     clearTimeout(this.#timer);
     this.#timer = undefined;
     const text = this.#pending.join('');
@@ -284,6 +335,7 @@ export class JournalRecorder {
 
   /** `stoppedAt` lets readers tell the idle time after the last event from an outage. */
   async close(stoppedAt = this.#options.core.state.now): Promise<void> {
+    this.#flushHistory();
     this.#hashLine({ stoppedAt });
     await this.flush();
     this.#isClosed = true;

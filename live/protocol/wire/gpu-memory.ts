@@ -45,6 +45,8 @@ export interface HostGpuMemoryReport {
   readonly gpus: readonly GpuMemoryUse[];
   /** the largest outside programs of each GPU */
   readonly outsiders?: readonly (readonly ForeignGpuProcess[])[];
+  /** for each GPU, the memory of each kernel that has any; null if the driver lists no processes */
+  readonly kernels?: readonly (readonly (readonly [kernel: string, mb: number])[] | null)[];
   /** the driver does not answer, and `gpus` is its last reading */
   readonly isStale: boolean;
   /** the smallest CUDA context that the host has measured */

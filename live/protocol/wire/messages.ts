@@ -1,6 +1,7 @@
 import type { RaftMessage } from '../../../core/raft/index.ts';
 import type { MemoryClaim } from '../../../core/state/gpu.ts';
 import type { GpuHandoverReport, IdleGpuState } from '../../../core/state/idle-gpu-state.ts';
+import type { HostWaitCause } from '../../../core/status/wait-causes.ts';
 import type { HostSetupReport } from '../grants/host-accounts-and-pythons.ts';
 import type {
   GrantRequest,
@@ -636,6 +637,8 @@ export interface ReplicaHeartbeat {
   isVerifying?: true;
   /** Text for users on what the process is doing during a slow load or handover of GPUs. */
   loading?: string;
+  /** The cause that `loading` words, during a slow handover. */
+  handover?: HostWaitCause;
   /**
    * Text for users on why the kernel process does not start. The replica's Raft log still works,
    * and the agent retries the start.

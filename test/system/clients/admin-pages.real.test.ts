@@ -264,7 +264,7 @@ check(
     await admin.getByRole('row', { name: /first\.ipynb.*Running/ }).waitFor();
     const waiting = second.execute('pass');
     const waits = admin.getByRole('region', { name: 'Longest waits' });
-    const row = waits.getByRole('row', { name: /second\.ipynb, cell 0/ });
+    const row = waits.getByRole('row', { name: /second\.ipynb, cell \[[*1]]/ });
     await row.getByText('so far').waitFor();
     await checkLayouts(admin, 'live-wait');
     first.send('stdin', 'input_reply', { value: '' });

@@ -64,14 +64,16 @@ testWithPart(
           const details = page
             .getByRole('region', { name: session, exact: true })
             .locator('details[open]');
-          await untilInView(details.getByText(`cell ${cell}`, { exact: true }));
+          await untilInView(details.getByText(`cell [${Number(cell) + 1}]`, { exact: true }));
           await details
             .locator('.status')
             .getByText(/waiting|suspended/i)
             .waitFor();
         };
         const linkOf = ({ session_id: session, cell_index: cell }: Cell) =>
-          waits.getByRole('link', { name: new RegExp(`${session}, cell ${cell}$`) });
+          waits.getByRole('link', {
+            name: new RegExp(`${session}, cell \\[${Number(cell) + 1}]$`),
+          });
         for (const cell of longest.toReversed()) {
           await linkOf(cell).click();
           await isShown(cell);
@@ -106,7 +108,7 @@ testWithPart(
           .waitFor();
         assert.equal(
           await page.locator('.cell .number').allInnerTexts(),
-          own.map(({ cell_index: cell }) => `cell ${cell}`).reverse(),
+          own.map(({ cell_index: cell }) => `cell [${Number(cell) + 1}]`).reverse(),
         );
         // At the end of the run, the notebook is closed.
         await page.getByRole('button', { name: 'Go to end' }).click();

@@ -39,7 +39,7 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
     ],
     'core/record/journal.ts': [
       'journal',
-      "the scheduler's events and decisions, kernels' states and cells' outcomes, as NDJSON",
+      "[what the dashboard shows](history.md), and the scheduler's events and decisions, as NDJSON",
     ],
     'core/state/snapshot.ts': ['snapshot', "the scheduler's state at the start of a journal part"],
   },

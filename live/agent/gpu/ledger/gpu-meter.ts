@@ -105,6 +105,11 @@ export class GpuMemoryMeter {
     return this.#readings[gpu]?.heldMb?.get(kernel) ?? 0;
   }
 
+  /** For each GPU, the memory of each kernel; null if the driver cannot tell. */
+  heldByKernel(): ([kernel: string, mb: number][] | null)[] {
+    return this.#readings.map(({ heldMb }) => (heldMb === undefined ? null : [...heldMb]));
+  }
+
   /** The most that any of the kernel's processes have had on one GPU, with the CUDA context. */
   peakMb(kernel: string): number {
     return this.#usage.get(kernel)?.peakMb ?? 0;

@@ -50,7 +50,7 @@ import { GpuSharingTerms } from './gpu-sharing-terms.ts';
 import { CellGpuTypeSelector } from './gpu-type.ts';
 import type { InputPromptTracker } from './input-prompts.ts';
 import type { LogProposalQueue } from './log-proposal-queue.ts';
-import { cellOutcome } from './notebook-state.ts';
+import { cellOutcome, shownCountOf } from './notebook-state.ts';
 import { resourcesForGpuCount } from './on-demand-gpus.ts';
 import { cacheAnsweredCell, sendReply } from './replies.ts';
 import type { SaveBeforeMove } from './save-before-move.ts';
@@ -77,7 +77,12 @@ export interface CellEffectRunnerOptions
   unseen: UnsavedResultStore;
   allowance: GpuRequestLimits;
   /** Called with the outcome of each cell of a notebook. */
-  onEnded: (session: number, cell: number, outcome: CellOrJobOutcome) => void;
+  onEnded: (
+    session: number,
+    cell: number,
+    outcome: CellOrJobOutcome,
+    about: { count: number | undefined },
+  ) => void;
   /** for testing: run each cell on a different replica than the previous cell */
   moveEveryCell: () => boolean;
   lendVariables(
@@ -292,7 +297,10 @@ export class CellEffectRunner {
         cell.cell,
       );
     cacheAnsweredCell(kernel, cell);
-    if (!kernel.isJob) this.#options.onEnded(kernel.session, cell.index, cellOutcome(cell)!);
+    if (!kernel.isJob)
+      this.#options.onEnded(kernel.session, cell.index, cellOutcome(cell)!, {
+        count: shownCountOf(cell),
+      });
     recordIfReplyMissed(kernel, cell);
     kernel.clients.replay.decided(cell.cell);
     if (kernel.running === undefined) kernel.routing.closePrompt();

@@ -9,12 +9,14 @@ import {
   type NotebookState,
   notebookState,
 } from '../../../../core/status/notebook-state.ts';
+import type { HostWaitCause } from '../../../../core/status/wait-causes.ts';
 import type { ExplanationAudience } from '../../../../core/wait-reason-text.ts';
 import { encodeUtf8 } from '../../../protocol/jupyter/headers.ts';
 import { readField } from '../../../protocol/jupyter/json-fields.ts';
 import { isErrorReply } from '../../../protocol/log/stop-on-error.ts';
 import type { PickDependencies } from '../dependencies.ts';
 import { type GatewayCell, isUnstarted } from '../kernels/cell.ts';
+import { hasExecutionCount } from '../kernels/execute-request.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { isSavingAfterShutdown } from '../kernels/reopen-closed-kernels.ts';
 import type { SuspensionNotices } from './suspension-notices.ts';
@@ -47,9 +49,12 @@ export class NotebookStateResolver {
     let stage = cell && stageOf(kernel, cell);
     if (stage === 'preparing' && this.#options.loop.now() - cell!.executedAt < minPreparingMs)
       stage = 'queued';
+    const count = cell && shownCountOf(cell);
+    const cause = stage === 'preparing' ? hostWaitCauseOf(kernel, cell!) : undefined;
+    const more = { ...(cause && { cause }), ...(count && { count }) };
     return {
       life: this.#lifeOf(kernel),
-      ...(cell && stage && { cell: { number: cell.index, stage } }),
+      ...(cell && stage && { cell: { number: cell.index, stage, ...more } }),
       ...(kernel.servingReplica()?.position?.kept?.state === 'parked' && { isParked: true }),
       ...(kernel.isJob && { isJob: true }),
     };
@@ -94,6 +99,16 @@ function stageOf(
   if (cell.state !== 'running') return 'running';
   if (cell.isPreparing ?? variableLoadProgressText(kernel) !== '') return 'preparing';
   return kernel.members.get(cell.executor)?.position?.awaitsRoom ? 'making-room' : 'running';
+}
+
+function hostWaitCauseOf({ members }: LiveKernel, cell: GatewayCell): HostWaitCause | undefined {
+  const { loading, handover } = members.get(cell.executor)?.position ?? {};
+  return handover ?? (loading === undefined ? undefined : 'loading');
+}
+
+/** The number that the notebook shows beside a cell; undefined until it starts, or if it is silent. */
+export function shownCountOf({ count, submit }: GatewayCell): number | undefined {
+  return count > 0 && hasExecutionCount(submit) ? count : undefined;
 }
 
 /** How a cell has ended; undefined until then. */

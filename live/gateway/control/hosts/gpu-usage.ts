@@ -1,3 +1,4 @@
+import { type DriverGpuReading, withDriverMemory } from '../../../../core/gpus/driver-memory.ts';
 import { clusterUsage, sumMb } from '../../../../core/gpus/usage.ts';
 import type { NotebookState } from '../../../../core/status/notebook-state.ts';
 import {
@@ -19,8 +20,12 @@ export function currentGpuUsage(
   states: ReadonlyMap<LiveKernel, NotebookState> = new Map(),
 ): NamedClusterGpuUsage {
   const bySession = new Map(Array.from(states, ([{ session }, state]) => [session, state]));
+  const readings = new Map(
+    [...hosts.all()].map(({ number, gpuReport }) => [number, driverReadingsOf(gpuReport, table)]),
+  );
+  const scheduled = clusterUsage(loop.core.state, loop.now());
   const usage = addNamesToUsage(
-    clusterUsage(loop.core.state, loop.now()),
+    withDriverMemory(scheduled, (host, gpu) => readings.get(host)?.[gpu]),
     {
       host: (number) => hosts.byNumber(number)?.id ?? `host ${number}`,
       session: (session) => {
@@ -30,7 +35,8 @@ export function currentGpuUsage(
     },
     bySession,
   );
-  const gpus = usage.gpus.map((gpu) => withReport(gpu, hosts.get(gpu.host)?.gpuReport, isForAdmin));
+  if (!isForAdmin) return usage;
+  const gpus = usage.gpus.map((gpu) => withOutsidersNamed(gpu, hosts.get(gpu.host)?.gpuReport));
   return { ...usage, gpus };
 }
 
@@ -38,25 +44,39 @@ export function holderNamesOf({ id, meta }: LiveKernel): GpuHolderNames {
   return { kernel: id, user: meta.userId, name: meta.path };
 }
 
-/**
- * Adds what only the host knows. The scheduler has no names of outside programs, rounds their
- * memory, and under some policies tracks no memory at all.
- */
-function withReport(
+/** What a host's driver reports of each GPU; empty if the host has no current report. */
+export function driverReadingsOf(
+  report: HostGpuMemoryReport | undefined,
+  table: PickDependencies<'table'>['table'],
+): DriverGpuReading[] {
+  if (report === undefined || report.isStale) return [];
+  return report.gpus.map(({ totalMb, outsideMb, runningMb, idleMb }, gpu) => {
+    const kernels = report.kernels?.[gpu];
+    if (!kernels) return { totalMb, outsideMb, held: runningMb + idleMb };
+    const held: [session: number, mb: number][] = [];
+    // The process of a deleted kernel can take a moment to end.
+    let unknownMb = 0;
+    for (const [id, mb] of kernels) {
+      const session = table.get(id)?.session;
+      if (session === undefined) unknownMb += mb;
+      else if (mb > 0) held.push([session, mb]);
+    }
+    return { totalMb, outsideMb: outsideMb + unknownMb, held };
+  });
+}
+
+/** Lists the programs outside NotebookOS that the host has named. The journal has only their sum. */
+function withOutsidersNamed(
   gpu: GpuWithNamedHolders,
   report: HostGpuMemoryReport | undefined,
-  isForAdmin: boolean,
 ): GpuWithNamedHolders {
-  const use = report?.gpus[gpu.gpu];
-  if (report === undefined || report.isStale || use === undefined) return gpu;
+  const listed = report?.isStale === false ? report.outsiders?.[gpu.gpu] : undefined;
+  if (listed === undefined) return gpu;
   const kernels = gpu.holders.filter(({ state }) => state !== 'outside');
-  if (kernels.length === 1 && kernels[0]!.memoryMb === 0)
-    kernels[0] = { ...kernels[0]!, memoryMb: use.runningMb + use.idleMb };
-  const listed = (isForAdmin && report.outsiders?.[gpu.gpu]) || [];
   const outside = listed.map(
     ({ mb, ...names }): NamedGpuHolder => ({ ...names, state: 'outside', memoryMb: mb }),
   );
-  const restMb = use.outsideMb - sumMb(outside);
+  const restMb = sumMb(gpu.holders) - sumMb(kernels) - sumMb(outside);
   if (restMb > 0) outside.push({ state: 'outside', memoryMb: restMb });
-  return { ...gpu, totalMb: use.totalMb, holders: [...kernels, ...outside] };
+  return { ...gpu, holders: [...kernels, ...outside] };
 }

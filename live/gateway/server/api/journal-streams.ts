@@ -1,4 +1,5 @@
 import { type SSEStreamingApi, streamSSE } from 'hono/streaming';
+import { hasHistoryLines } from '../../../../core/record/history/convert-old-part.ts';
 import type { JournalSessionLine } from '../../../../core/record/journal.ts';
 import type { HttpLimits } from '../../http/limits.ts';
 import { type ApiContext, HttpError, type Route } from '../../http/responses.ts';
@@ -13,7 +14,8 @@ import { policyRoute } from './policy-bundle-route.ts';
 const POSITION = /^(\d+(?:-\d+)?):(\d{1,15})$/;
 const PART = /^\d+(?:-\d+)?$/;
 const START = '{"t":"start"';
-/** The lines that only their user and administrators may read. */
+const VERSION = /^\{"t":"start","v":(\d+)/;
+/** The lines that only their user and administrators may read. No other line names a person. */
 const PERSONAL = /^\{"t":"(session|kernel|outcome)"/m;
 
 /**
@@ -156,7 +158,13 @@ async function* linesOf(
   for (;;) {
     const piece = await parts.read(at);
     if (piece === undefined || piece.next.part !== part) return;
-    yield Buffer.from(visible(piece.lines.toString(), user));
+    const text = piece.lines.toString();
+    const version = at.offset === 0 ? VERSION.exec(text)?.[1] : undefined;
+    if (version !== undefined && !hasHistoryLines({ v: Number(version) })) {
+      for (const lines of await parts.old.converted(part)) yield Buffer.from(visible(lines, user));
+      return;
+    }
+    yield Buffer.from(visible(text, user));
     at = piece.next;
   }
 }

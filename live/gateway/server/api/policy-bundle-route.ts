@@ -5,8 +5,8 @@ import { HttpError, type Route } from '../../http/responses.ts';
 import type { JournalChunkReader } from '../../record/journal-files.ts';
 
 /**
- * Serves the operator's custom policy file as a browser bundle. The dashboard needs it to replay
- * the scheduler's decisions.
+ * Serves the operator's custom policy file as a browser bundle. The dashboard needs it to
+ * simulate a what-if.
  */
 export function policyRoute(parts: () => JournalChunkReader): Route {
   const bundles = new Map<string, Promise<Uint8Array>>();

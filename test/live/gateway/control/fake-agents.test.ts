@@ -39,6 +39,7 @@ const FIELDS: Record<keyof ReplicaHeartbeat, 'value' | 'presence' | 'never'> = {
   wantsGpu: 'value',
   startFailure: 'value',
   loading: 'value',
+  handover: 'never',
   mayRunCallback: 'value',
   kept: 'presence',
   applied: 'presence',

@@ -1,12 +1,13 @@
+import { createHash } from 'node:crypto';
 import * as assert from 'uvu/assert';
+import type { Policy } from '../../../../core/policies/policy.ts';
 import { sharedPolicy } from '../../../../core/policies/shared.ts';
+import { convertOldPart, withoutPauses } from '../../../../core/record/history/convert-old-part.ts';
 import {
   buildJournalEventLine,
-  JOURNAL_VERSION,
   type JournalLine,
   type JournalStart,
 } from '../../../../core/record/journal.ts';
-import { historyOfJournalPart } from '../../../../core/record/journal-history.ts';
 import { notebookStateText, outcomeText } from '../../../../core/status/state-labels.ts';
 import { GatewayAdmin } from '../../../../live/gateway/admin.ts';
 import { JournalChunkReader } from '../../../../live/gateway/record/journal-files.ts';
@@ -17,10 +18,11 @@ import {
   type NotebookStatus,
 } from '../../../../live/protocol/api/notebook-status.ts';
 import { activityLinesOf } from '../../../../web/activity-log.ts';
-import { cellWaitAndOutcomeText } from '../../../../web/display-text.ts';
+import { cellName, cellWaitAndOutcomeText } from '../../../../web/display-text.ts';
 import { notebookRows } from '../../../../web/host-and-notebook-rows.ts';
 import { statusButtonSegments, statusDotKind } from '../../../../web/lab/status-text.ts';
-import { recordedJournalPart, replayedJournalPart } from '../../../../web/model/journal-part.ts';
+import { cellsOfNotebook } from '../../../../web/model/cells-across-parts.ts';
+import { LoadedJournalPart } from '../../../../web/model/journal-part.ts';
 import type { DashboardView } from '../../../../web/model/view-types.ts';
 import { virtualSuite } from '../../../support/virtual-time.ts';
 import {
@@ -64,8 +66,8 @@ function start(options: KitOptions = ONE_GPU): void {
         recorder.record(named);
       },
       tick: () => recorder.tick(),
-      ended: (session, cell, outcome) =>
-        void lines.push({ t: 'outcome', user, session, cell, at: loop.now(), outcome }),
+      ended: (session, cell, outcome, { count }) =>
+        void lines.push({ t: 'outcome', user, session, cell, at: loop.now(), outcome, count }),
     };
   };
   kit = startKit({ ...options, witness });
@@ -75,17 +77,23 @@ test.after.each(() => {
   stopKit(kit);
 });
 
-function firstLine(v = JOURNAL_VERSION): JournalStart {
+function firstLine(v: number): JournalStart {
   const { core, epochMs } = kit.controlPlane.loop;
   const { config, policy } = core.state;
   return { t: 'start', v, policy: policy.name, config, epochMs, hasDecisions: true };
 }
 
-/** The present moment as the dashboard will later show it. */
-function replayed(chosen = '', v = JOURNAL_VERSION): DashboardView {
-  const part = replayedJournalPart(firstLine(v));
-  for (const line of lines) if (v === JOURNAL_VERSION || !('at' in line)) part.take(line);
-  return part.view({ at: kit.controlPlane.loop.now(), isPast: true, chosen });
+/**
+ * The present moment as the dashboard will later show it. `lines` are those of a journal of version
+ * 3, to which a replay adds the history lines. Without `policy`, they come from its decisions.
+ */
+function replayed(chosen = '', v = 3, policy: Policy | string = sharedPolicy): DashboardView {
+  const start = firstLine(v);
+  const old = { start, lines: lines.filter((line) => v === 3 || !('at' in line)), policy };
+  const part = new LoadedJournalPart(start);
+  for (const line of withoutPauses(convertOldPart(old, createHash('sha256')))) part.take(line);
+  const at = kit.controlPlane.loop.now();
+  return { ...part.view(at, true), cells: cellsOfNotebook(chosen, [part.stretch(at)]) };
 }
 
 function activity(view = replayed()): string[] {
@@ -157,7 +165,7 @@ test('a cell whose code has not begun on its GPU waits, in the toolbar and in th
   assert.is(admin().status(BOSS).gpuUsage!.heldUp![0]!.kernel, id);
   assert.match(
     cellWaitAndOutcomeText(replayed(id).cells[0]!),
-    /^It has waited for 2.*preparing the GPU/,
+    /^It has waited for 2.*its host was preparing it/,
   );
   kit.controlPlane.notice = deliver;
   for (const said of held) deliver(...said);
@@ -167,6 +175,16 @@ test('a cell whose code has not begun on its GPU waits, in the toolbar and in th
     activity().slice(-3).join('; '),
     /opened; a.ipynb had to wait for its GPU; a.ipynb started a cell/,
   );
+});
+
+test('a cell on a site whose only host is drained waits for a host, not for cores', async () => {
+  start();
+  const { client } = await open('a.ipynb');
+  await client.reply(client.run('print 1'));
+  admin().drainHost(admin().status(BOSS).hosts[0]!.id);
+  client.run('print 2');
+  assert.equal(await shown(), ['a.ipynb waiting for a host']);
+  assert.is(notebookRows(replayed(), undefined)[0]!.why, 'no host was in service');
 });
 
 test('a wait for a quota is listed, and speaks of "your cells" only to their owner', async () => {
@@ -249,12 +267,8 @@ test('the record keeps how each cell has ended, and an older record says "unknow
     expected,
   );
   assert.equal(outcomes(replayed(id)), expected);
-  const history = historyOfJournalPart(firstLine(), lines);
-  const wanted = { at: history.untilMs, isPast: true, chosen: id };
-  assert.equal(
-    outcomes(recordedJournalPart({ t: 'record', note: '', history }).view(wanted)),
-    expected,
-  );
+  assert.equal(outcomes(replayed(id, 3, 'its policy is gone')), expected);
+  assert.equal(replayed(id).cells.map(cellName), ['cell [3]', 'cell [2]', 'cell [1]']);
   assert.equal(outcomes(replayed(id, 2)), ['unknown', 'unknown', 'stopped']);
   const bad = activityLinesOf(replayed().happenings).filter(({ isBad }) => isBad);
   assert.is(bad.at(-1)!.text, 'had a cell that failed with fail');
