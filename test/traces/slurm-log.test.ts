@@ -166,6 +166,19 @@ test("cells.csv has each job's start and end, and the wait that a real Slurm rep
   assert.equal([...new Set(kinds)].sort(), ['false,false,', 'true,true,']);
 });
 
+test('a run whose log was read without nodes and waits, as up to 0.9.0, can still be repeated', async () => {
+  const job = `1|${at(0)}|00:05:00|gres/gpu=2`;
+  const log = file(`JobID|Submit|Elapsed|AllocTRES\n${job}`);
+  const out = join(folder, 'earlier');
+  await works(['simulate', '--trace', log, '--policy', 'batch-fcfs', '--out', out]);
+  const explain = () => works(['explain', out, '--session', '1', '--cell', '0']);
+  const before = await explain();
+  put(log, `JobID|Submit|Elapsed|AllocTRES|Start|NNodes\n${job}|${at(1)}|2`);
+  assert.is(await explain(), before);
+  put(log, `JobID|Submit|Elapsed|AllocTRES\n${job.replace('05', '06')}`);
+  assert.is.not(await explain(), before);
+});
+
 test("the mean simulated wait is within a tenth of a real Slurm's, but only with its partitions", async () => {
   const today = { config: parseConfig(REAL_SITE, 'the test'), hosts: 5 };
   const ratio = async (options: LoadOptions): Promise<number> => {
