@@ -8,9 +8,9 @@ const RANKINGS_PER_SLICE = 8;
 const MIN_PERIOD_MS = 100;
 /** The longest time between two rankings while a recently submitted cell waits. */
 export const MAX_RANKING_PERIOD_MS = 5_000;
-/** A cell's turn may come late by this part of the cell's age, which is a minute in an hour. */
+/** A cell's turn may be delayed by this fraction of its age: by a minute if it is an hour old. */
 const LATE_SHARE = 1 / 60;
-/** No turn comes later than by this many time slices, which is half of a turn. */
+/** The longest such delay, in time slices. A turn lasts about ten. */
 const MAX_LATE_SLICES = 5;
 
 /**
@@ -44,7 +44,7 @@ function untilSliceEndsMs({ up, runs, now, config }: SchedulerState): number {
   return ms;
 }
 
-/** Since when the queued cell's user has been waiting for its result, or has last acted on it. */
+/** The time from which a queued cell's age counts. It is now if its user has acted on the cell. */
 function watchedSince({ now }: SchedulerState, cell: Execution): number {
   if (cell.state !== 'suspended') return cell.waitingSince;
   return hasUserActed(cell) ? now : cell.executedAt;

@@ -65,7 +65,7 @@ export function userWeightOfCell(
 
 /**
  * Ranks the cells of the users whose usage or cells have changed, and moves them in the wait queue.
- * The timer adds the users whose rank time alone has changed, without looking at others' cells.
+ * At the timer, it also ranks users whose cells have begun to starve or whose credit has changed.
  */
 export function rankCells(state: SchedulerState): void {
   const { marks, queue, sessions, executions, now } = state;

@@ -13,7 +13,7 @@ interface HostRoom {
   readonly machine: JobMachine;
   readonly idleGpus: number;
   readonly free: { cpus: number; memoryMb: number };
-  /** the sum of its jobs' shares of the host, each by its scarcer resource */
+  /** the sum over its jobs of the larger of two fractions: of the host's cores, and of its memory */
   load: number;
   reservedFor?: OpenJob;
 }
@@ -73,7 +73,7 @@ export class FreeHostCapacity {
     return best?.id;
   }
 
-  /** Whether the job's host takes no work any more, or lacks GPUs that a host with room has. */
+  /** Whether the job should move: its host takes no more work, or only another has idle GPUs. */
   hasBetterHost(job: OpenJob): boolean {
     const own = this.#hosts.get(job.host);
     if (own === undefined) return true;

@@ -31,8 +31,8 @@ export function runJobPass<Job extends OpenJob>(site: JobSite<Job>, jobs: readon
 }
 
 /**
- * Equal for the jobs of a user that start in order. An environment that `isFailing` has a line of
- * its own, so that it does not hold up the user's other jobs.
+ * Names the job's line. A user's jobs in the same line start in the order of submission. Jobs whose
+ * environment fails to start get a separate line, so that they do not hold up the user's other jobs.
  */
 export function jobLineOf(state: SchedulerState, terms: JobTerms, isFailing: boolean): string {
   const { background, gpuType, gpus, cpus, memoryMb, kind, environment } = terms;
@@ -76,8 +76,9 @@ function advanceUser<Job extends OpenJob>(
 }
 
 /**
- * A job in the scheduler's queue has a process, and perhaps booked room, so only a few get there.
- * That queue keeps order only among requests for the same number of GPUs.
+ * Whether the job must stay queued behind the earlier jobs of its line. Only a few may enter the
+ * scheduler's queue, because each has a process there. They must also ask for the same number of
+ * GPUs, because the scheduler would let a smaller job overtake a larger one.
  */
 function isBehind({ terms }: OpenJob, ahead: readonly OpenJob[], jobsInLine: number): boolean {
   const isInTheWay = ({ terms: { gpus }, stage, failedOn }: OpenJob): boolean =>
@@ -100,7 +101,8 @@ function admit<Job extends OpenJob>(
     site.admit(job, undefined);
     return;
   }
-  // One booking for each user in a pass lets users take turns. A new kernel causes another pass.
+  // Book for one job of each user at a time, so that users take turns. The next pass follows as
+  // soon as that job's kernel exists.
   if (own.some(({ stage }) => stage === 'creating')) return;
   const host = room.hostFor(job);
   if (host === undefined) site.defer(job, room.hasHosts ? 'room' : 'host');

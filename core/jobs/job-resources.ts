@@ -2,12 +2,12 @@ import type { HostType } from '../config/options.ts';
 import { hasGpuType } from '../state/gpu-type-matching.ts';
 
 /**
- * What a job of `nbos run` asks of a host's measured cores and memory. The scheduler's own vectors
- * cannot share those: they are nominal, and a suspended job gives them back although it keeps its
- * memory.
+ * The cores and memory that a job of `nbos run` needs. They are booked against a host's measured
+ * size, and not in the scheduler's resource vectors: those hold nominal sizes, and a suspended job
+ * releases its part of them although its process keeps its memory.
  */
 
-/** The part of a host that default requests add up to. The rest is left to notebooks. */
+/** Jobs that use all GPUs of a host request this fraction of its cores and memory by default. */
 const DEFAULT_SHARE = 0.5;
 /** Sums of fractional cores are not exact. */
 const ROUNDING = 1e-6;
@@ -32,9 +32,9 @@ export interface JobResourceRequest {
   readonly memoryMb?: number | undefined;
 }
 
-/** All that decides when and where a job starts. */
+/** The properties of a job that decide when and where it starts. */
 export interface JobTerms extends JobResourceRequest {
-  /** a user is waiting for it, as for a terminal, so it books no default cores and keeps no order */
+  /** true for a job such as a terminal, which may overtake others and books only what it requests */
   readonly isInteractive: boolean;
   readonly background: boolean;
   readonly kind: string;
@@ -52,8 +52,8 @@ export function jobResourcesOn(machine: JobMachine, request: JobResourceRequest)
 }
 
 /**
- * Whether even the job's default request must be free. GPUs already limit the jobs that have them,
- * and must not stand idle behind a sweep that needs none.
+ * Whether the job books cores and memory even if it requests none. Only jobs without GPUs do. The
+ * number of GPUs already limits the other jobs, and a GPU should not stay idle for lack of cores.
  */
 function booksDefaults({ gpus, isInteractive }: JobTerms): boolean {
   return gpus === 0 && !isInteractive;

@@ -1,7 +1,7 @@
 import type { SchedulerState } from '../state/state.ts';
 import type { JobMachine, JobTerms } from './job-resources.ts';
 
-/** An unfinished job, as `runJobPass` reads it. Its fields follow what `JobSite` does to it. */
+/** An unfinished job, as `runJobPass` reads it. The methods of `JobSite` update its fields. */
 export interface OpenJob {
   readonly user: string;
   readonly terms: JobTerms;
@@ -10,7 +10,7 @@ export interface OpenJob {
    * a kernel, but its command has not begun.
    */
   readonly stage: 'held' | 'queued' | 'creating' | 'waiting' | 'running' | 'ended';
-  /** its kernel is starting on a host, and the scheduler lacks its cell */
+  /** its kernel is starting on a host, and its cell has not been submitted to the scheduler yet */
   readonly isEnteringQueue: boolean;
   /** the host on which it runs or has booked room */
   readonly host: number | undefined;
@@ -28,9 +28,9 @@ export type JobQueueCause = 'earlier-jobs' | 'room' | 'host';
 /** The gateway or the simulator, which performs the decisions of `runJobPass` at once. */
 export interface JobSite<Job extends OpenJob> {
   readonly state: SchedulerState;
-  /** on the clock of the jobs' times */
+  /** the current time, on the same clock as `notBefore` and `awaitsRoomSince` */
   readonly now: number;
-  /** how many like jobs of a user may wait in the scheduler's queue */
+  /** how many of a user's jobs with the same `jobLineOf` may wait in the scheduler's queue */
   readonly jobsInLine: number;
   /** false while the site starts no work */
   readonly isOpen: boolean;
@@ -40,7 +40,7 @@ export interface JobSite<Job extends OpenJob> {
   defer(job: Job, cause: JobQueueCause): void;
   /** Creates the job's kernel, on `host` if the job has booked room. */
   admit(job: Job, host: number | undefined): void;
-  /** Leads an admitted job on. `maySubmit`: its cell may enter the scheduler's queue. */
+  /** Takes the next step for a job that has a kernel. Submits its cell only if `maySubmit`. */
   advance(job: Job, maySubmit: boolean): void;
   /** Drops the job's kernel, and queues the job again. */
   displace(job: Job): void;

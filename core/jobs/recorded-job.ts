@@ -12,6 +12,6 @@ export interface RecordedJob {
   readonly sharesGpu: boolean;
   /** the most cores and memory that a host of the site had */
   readonly machine: CpuAndMemory;
-  /** the site's option of that name */
+  /** the value of the site's option `jobsInLine` */
   readonly jobsInLine: number;
 }

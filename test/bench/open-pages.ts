@@ -108,6 +108,10 @@ export class OpenPages {
     this.#watching.push(page);
     this.#sockets.push(page.socket);
     for (const name of names) await page.until(name);
+    // One process cannot parse the updates of hundreds of browsers, and still answer their pings.
+    page.socket.removeAllListeners('message').on('message', (data: Buffer) => {
+      if (data.includes('"error":')) this.#failures.push(data.toString());
+    });
   }
 
   #repeat(firstMs: number, everyMs: number, request: () => Promise<void>): void {
