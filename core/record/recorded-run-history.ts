@@ -84,6 +84,8 @@ export interface PastCell extends FinishedExecution {
   status: 'completed' | 'aborted' | 'rejected' | 'unfinished' | 'unknown';
   /** when the cell was answered, in ms on the run's clock; -1 if no answer was recorded */
   endedAt: number;
+  /** bit set of the GPUs of its latest run, which only history lines have */
+  readonly devices?: number;
   /** the run time without slowdown by neighbours or hosts, which only a run's reports have */
   readonly durationMs?: number;
 }

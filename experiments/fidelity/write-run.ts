@@ -1,11 +1,13 @@
 import { NbosError } from '../../core/errors.ts';
 import { pluralize } from '../../core/number-text.ts';
-import { fillCellRow } from '../../core/record/cells-csv-row.ts';
+import { type CellRowExtraFields, fillCellRow } from '../../core/record/cells-csv-row.ts';
 import { GpuUsageSampler } from '../../core/record/gpus-csv-rows.ts';
+import { runRecordOf } from '../../core/record/history/run-record.ts';
 import { JOURNAL_FILE } from '../../core/record/journal.ts';
 import type { JournalHistory } from '../../core/record/journal-history.ts';
-import { notReplayedText } from '../../core/record/recorded-run-history.ts';
+import { notReplayedText, type PastCell } from '../../core/record/recorded-run-history.ts';
 import { CELL_STEP_INDEX, type Execution } from '../../core/state/execution.ts';
+import { deviceIdsInBits } from '../../core/state/gpu.ts';
 import { writeHosts, writeSessions, writeSummary } from '../../sim/record/end-of-run-files.ts';
 import { Recorder } from '../../sim/record/recorder.ts';
 import { type RunSummary, summarize } from '../../sim/record/summary.ts';
@@ -20,6 +22,7 @@ import {
   journalPartHistory,
   journalPartPolicy,
   parseJournal,
+  readPartHistory,
   replayJournalPart,
   whyReplayDiverges,
 } from './read-journal.ts';
@@ -39,10 +42,11 @@ export interface WriteRecordedRunOptions {
 }
 
 /**
- * Writes the result folder of a live run: its journal (the scheduler's event log), and the same CSV
- * reports as for a simulation, produced by replaying that journal. If the gateway was restarted,
- * the reports cover only the journal's last section. If the replay does not reproduce the recorded
- * decisions, the only reports are cells.csv and summary.csv, computed from the events directly.
+ * Writes the result folder of a live run: its journal, and the CSV reports of a simulation.
+ * cells.csv comes from the journal's history lines. The other reports also count what no page
+ * shows, such as container starts, so they come from a replay. If that does not reproduce the
+ * recorded decisions, summary.csv is the only other report. If the gateway was restarted, the
+ * reports cover only the journal's last section.
  * @throws NbosError journal-invalid, file-exists, file-unwritable
  */
 export async function writeRecordedRun(
@@ -54,11 +58,12 @@ export async function writeRecordedRun(
   try {
     folder.write(JOURNAL_FILE, run.journal);
     const why = whyReplayDiverges(part);
-    const { history, leftOut } = withoutOtherNotebooks(journalPartHistory(part), run.kernels);
+    const { history, leftOut } = withoutOtherNotebooks(recordedRunOf(part, why), run.kernels);
+    writeCells(history, folder);
     const summary =
       why === ''
         ? writeReports(part, mergeRecordings([history]), run.name, folder, leftOut)
-        : writeFromRecord(history, run.name, folder);
+        : writeSummaryFromRecord(history, run.name, folder);
     const warnings = why === '' ? [] : [notReplayedText(why, history).slice(0, -1)];
     warnings.push(...(run.warnings ?? []));
     if (leftOut.size > 0)
@@ -86,6 +91,12 @@ export async function writeRecordedRun(
   }
 }
 
+/** The part's hosts, notebooks and cells. An old part that replays is converted first. */
+function recordedRunOf(part: JournalPart, whyNotReplayed: string): JournalHistory {
+  if (whyNotReplayed !== '') return journalPartHistory(part);
+  return { ...runRecordOf(part.start, readPartHistory(part)), uncertain: 0 };
+}
+
 /** Drops the sessions that a replay has not played, with their cells. */
 function withoutOtherNotebooks(
   all: JournalHistory,
@@ -98,25 +109,33 @@ function withoutOtherNotebooks(
   return { history: { ...all, ...kept }, leftOut };
 }
 
-function writeFromRecord(history: JournalHistory, name: string, folder: RunFolder): RunSummary {
+/** Writes the cells that the dashboard shows. Those that have ended come first, in that order. */
+function writeCells(history: JournalHistory, folder: RunFolder): void {
   const { sessions } = mergeRecordings([history]);
   const cells = folder.csv('cells.csv');
-  for (const cell of history.cells) {
+  const endOf = ({ endedAt }: PastCell): number => (endedAt === -1 ? Number.MAX_VALUE : endedAt);
+  for (const cell of history.cells.toSorted((a, b) => endOf(a) - endOf(b))) {
     const { id: sessionId = '', user: userId = '' } = sessions.get(cell.session) ?? {};
-    const status = cell.status === 'unknown' ? 'unfinished' : cell.status;
-    const durationMs = cell.steps[CELL_STEP_INDEX.run]!;
-    const facts = {
+    const facts: CellRowExtraFields = {
       sessionId,
       userId,
       jobId: '',
-      gpuIds: '',
-      durationMs,
+      gpuIds: deviceIdsInBits(cell.devices ?? 0).join(' '),
+      durationMs: cell.endedAt === -1 ? 0 : cell.steps[CELL_STEP_INDEX.run]!,
       ...cell.need,
-      warmup: false,
+      warmup: cell.submittedAt < history.config.warmupMs,
+      status: cell.status === 'unknown' ? 'unfinished' : cell.status,
     };
-    cells.row(fillCellRow([], cell, { ...facts, status }));
+    cells.row(fillCellRow([], cell, facts));
   }
   cells.close();
+}
+
+function writeSummaryFromRecord(
+  history: JournalHistory,
+  name: string,
+  folder: RunFolder,
+): RunSummary {
   const summary = { trace: name, ...summaryFromHistory(history) };
   writeSummary(folder.csv('summary.csv'), summary);
   return summary;
@@ -129,7 +148,6 @@ function writeReports(
   folder: RunFolder,
   leftOut: ReadonlySet<number>,
 ): RunSummary {
-  const cells = folder.csv('cells.csv');
   const events = folder.csv('events.csv');
   const rows = folder.csv('timeline.csv');
   const trace = traceWithJournalIndexes(work, name);
@@ -137,8 +155,8 @@ function writeReports(
   const timeline = new TimelineWriter(rows, part.config.timelineMs, oracle, work.endMs);
   const gpuRows = folder.csv('gpus.csv');
   const gpus = new GpuUsageSampler((row) => gpuRows.row(row), part.config.timelineMs, work.endMs);
-  const measured = summarizeLiveRun(part, work, name, { cells, events, timeline, gpus, leftOut });
-  for (const writer of [cells, events, rows, gpuRows]) writer.close();
+  const measured = summarizeLiveRun(part, work, name, { events, timeline, gpus, leftOut });
+  for (const writer of [events, rows, gpuRows]) writer.close();
   const { recorder, state, summary } = measured;
   writeSessions(folder.csv('sessions.csv'), { trace, recorder, state, endMs: work.endMs });
   writeHosts(folder.csv('hosts.csv'), { trace, recorder, state, endMs: work.endMs });
