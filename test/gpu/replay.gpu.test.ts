@@ -38,6 +38,9 @@ async function replayed(gpus: number, replay: (lab: Lab, out: string) => Promise
     const part = (await readJournal(out))[0]!;
     const { sessionMb, config } = gpuMemoryOfPart(part).memory!;
     const tensorsMb = [...sessionMb.values()].map((mb) => mb - config.gpuContextMb!);
+    const byDriver = part.lines.flatMap((line) => (line.t === 'gpu-memory' ? line.gpus : []));
+    const holders = byDriver.flatMap(({ held }) => (typeof held === 'number' ? [] : held));
+    assert.equal(new Set(holders.map(([session]) => session)), new Set(sessionMb.keys()));
     return { out, part, fidelity, tensorsMb };
   } finally {
     await lab.stop();

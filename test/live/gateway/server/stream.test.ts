@@ -1,4 +1,4 @@
-import { mkdtempSync, rmSync } from 'node:fs';
+import { cpSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { pino } from 'pino';
@@ -9,6 +9,7 @@ import type { JournalLine } from '../../../../core/record/journal.ts';
 import { SchedulerCore } from '../../../../core/scheduler.ts';
 import { JournalRecorder } from '../../../../live/gateway/record/journal.ts';
 import { buildRunConfig } from '../../../../sim/policy-file.ts';
+import { dataFile } from '../../../traces/scratch.ts';
 import { pause, until } from '../control/control-plane-kit.ts';
 import { type Served, served } from './http-server.ts';
 
@@ -138,6 +139,22 @@ test('users see no names of others, nor folders of the operator; totals are whol
   assert.match(admins, 'secret.ipynb');
   assert.is((await http.ask('/nbos/parts/..%2Fx')).status, 404);
   page.leave();
+});
+
+test("a part of an earlier release is served with history lines, and without others' names", async () => {
+  const file = dataFile('releases/64d6b1c2/recorded-parts/1799404721542.ndjson');
+  const copy = join(folder, '1000.ndjson');
+  cpSync(file, copy);
+  const { token } = await http.users.add('ann', false);
+  const headers = { authorization: `token ${token}` };
+  const anns = await (await http.ask('/nbos/parts/1000', { headers })).text();
+  const admins = await (await http.ask('/nbos/parts/1000')).text();
+  for (const text of [anns, admins]) assert.match(text, /^\{"t":"cell",.*"status":"completed"/m);
+  assert.match(admins, '.ipynb');
+  assert.not.match(anns, /\.ipynb|"admin/);
+  const stored = readFileSync(copy, 'utf8');
+  assert.is(stored, readFileSync(file, 'utf8'));
+  for (const line of stored.split('\n')) assert.ok(admins.includes(line), line);
 });
 
 test('open streams are limited per user and in total, and close when their user is removed', async () => {
