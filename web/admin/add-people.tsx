@@ -15,6 +15,7 @@ import { askForConfirmation, Dialog } from '../dialog.tsx';
 import { GatewayResponseError } from '../gateway-request.ts';
 import { DownloadCsvButton } from './download-csv-button.tsx';
 import {
+  checkLinkDays,
   createSignInLink,
   fetchSiteUrl,
   newSignInLinks,
@@ -127,6 +128,7 @@ export function AddPeopleForm({ tokens, onClose }: AddProps) {
 
 /** Goes on after a name that fails, as `nbos users add` does. */
 async function addAll(names: readonly string[], days: number): Promise<void> {
+  await checkLinkDays(days);
   const url = await fetchSiteUrl();
   failures.value = [];
   for (const name of names)

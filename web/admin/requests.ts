@@ -7,10 +7,12 @@ import type {
 } from '../../live/protocol/api/admin-types.ts';
 import {
   type ClassRosterResponse,
+  DEFAULT_MAX_TOKEN_DAYS,
   SIGN_IN_TOKEN_LABEL,
   type SignInLink,
   signInLinkOf,
   siteUrlOf,
+  tooManyDaysText,
 } from '../../live/protocol/api/sign-in-links-and-csv.ts';
 import { requestGateway } from '../gateway-request.ts';
 
@@ -47,6 +49,16 @@ export async function readClassList(
 export async function fetchSiteUrl(): Promise<string> {
   const ownUrl = new URL('.', location.href).href;
   return siteUrlOf(await requestGateway<EffectiveSettings>('nbos/settings'), ownUrl);
+}
+
+/** @throws NbosError usage, if the gateway would refuse links that work for so long */
+export async function checkLinkDays(days: number): Promise<void> {
+  const { settings } = await requestGateway<EffectiveSettings>('nbos/settings');
+  const maxDays = Number(
+    settings.find(({ name }) => name === 'mostTokenDays')?.value ?? DEFAULT_MAX_TOKEN_DAYS,
+  );
+  if (days > maxDays)
+    throw new NbosError('usage', `Nobody was added: ${tooManyDaysText(maxDays)}.`);
 }
 
 /** Creates a sign-in link, and its user if needed. */

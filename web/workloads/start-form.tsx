@@ -4,7 +4,8 @@ import type {
   SyntheticTraceRequest,
   TraceCheck,
 } from '../../live/protocol/api/workload-types.ts';
-import { parseTypedColumns, workloadNameOf } from './derive-names.ts';
+import { askForConfirmation } from '../dialog.tsx';
+import { parseTypedColumns, traceNameFromFileName, workloadNameOf } from './derive-names.ts';
 import {
   refreshTraceList,
   requestSyntheticTrace,
@@ -146,6 +147,18 @@ function Chosen() {
     refused.value = name === undefined ? file : undefined;
     if (name !== undefined) choose(name);
   };
+  const sendUnlessKnown = (file: File): void => {
+    const name = traceNameFromFileName(file.name);
+    const run = (): Promise<void> => send(file, '');
+    if (!traceList.value.some((each) => each.name === name)) void run();
+    else
+      askForConfirmation({
+        title: `Replace the trace ${name}?`,
+        warning: `A trace named ${name} exists already. To keep both, cancel and rename your file.`,
+        action: 'Replace',
+        run,
+      });
+  };
   const sendAgain = (event: Event): void => {
     event.preventDefault();
     void send(refused.value!, parseTypedColumns(columns.value));
@@ -175,7 +188,9 @@ function Chosen() {
           type="file"
           onChange={({ currentTarget }) => {
             const [file] = currentTarget.files ?? [];
-            if (file !== undefined) void send(file, '');
+            if (file !== undefined) sendUnlessKnown(file);
+            // Choosing the same file again must count as a change.
+            currentTarget.value = '';
           }}
         />
       </label>
@@ -260,15 +275,22 @@ function Checked() {
     <div class="check" role="status">
       <p class={value.usable ? 'good' : 'trouble'}>{sizeOf(value)}</p>
       <ul class="help">
-        {value.findings.map(({ severity, message, hint, first }) => (
+        {value.findings.map(({ severity, message, hint, first, count }) => (
           <li key={message + first}>
             {severity}: {message}
+            {placeText(message, first, count)}
             {hint && `. ${hint}`}
           </li>
         ))}
       </ul>
     </div>
   );
+}
+
+/** Where a finding occurs first, unless its message says that already. */
+function placeText(message: string, first: string, count: number): string {
+  if (first === '' || message.includes(first)) return '';
+  return count > 1 ? ` (${count} times, first at ${first})` : ` (at ${first})`;
 }
 
 function sizeOf({ usable, sessions, cells, hours }: TraceCheck): string {

@@ -34,6 +34,13 @@ export function siteUrlOf({ settings }: EffectiveSettings, ownUrl: string): stri
   return String(settings.find(({ flag }) => flag === '--url')?.value || ownUrl).replace(/\/$/, '');
 }
 
+/** The default of the setting `mostTokenDays`. */
+export const DEFAULT_MAX_TOKEN_DAYS = 366;
+
+export function tooManyDaysText(maxDays: number): string {
+  return `a link or token works for at most ${maxDays} days. Choose fewer, or raise the setting mostTokenDays`;
+}
+
 /** The sign-in link of a token that was just created. */
 export function signInLinkOf(record: TokenRecord, siteUrl: string): SignInLink {
   return {

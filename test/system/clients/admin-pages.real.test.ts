@@ -107,6 +107,14 @@ check(
         buffer: Buffer.from(text, 'latin1'),
       });
     await button('Add people').click();
+    await admin.getByLabel('User names').fill('dora');
+    const days = admin.getByLabel('Days for which a link works');
+    const usualDays = await days.inputValue();
+    await days.fill('400');
+    await button('Add').click();
+    await admin.getByRole('alert').getByText('at most 366 days').waitFor();
+    await days.fill(usualDays);
+    await admin.getByLabel('User names').fill('');
     await upload('Alpha;salpha\nBeta;sbeta');
     await button('Read the list').click();
     await admin.getByRole('alert').getByText('column 2: "salpha", "sbeta"').waitFor();

@@ -53,6 +53,16 @@ testWithPart(test, missing, 'an admin plays a workload, and changes and stops it
     await page.getByText('2 notebooks run 2 cells in 1 h.').waitFor();
     const stored = await system.json<{ cells: number }>('/nbos/traces/jobs.csv/check');
     assert.is(stored.cells, 2, 'the stored trace needs no columns');
+    await page.locator('input[type=file]').setInputFiles({
+      name: 'jobs.csv',
+      mimeType: 'text/csv',
+      buffer: Buffer.from(
+        'job_id,num_gpu,submit_time,iterations,model_name,duration,interval\n0,abc,0,1,a,60,0\n',
+      ),
+    });
+    await page.getByRole('dialog', { name: 'Replace the trace jobs.csv?' }).waitFor();
+    await button('Replace').click();
+    await page.getByText(/found "abc".*\(at .*2.*num_gpu/).waitFor();
     const notebooks = page.getByRole('spinbutton', { name: 'notebooks' });
     await notebooks.fill('2.5');
     await button('Generate').click();

@@ -23,6 +23,9 @@ import type { SuspensionNotices } from './suspension-notices.ts';
 import { variableLoadProgressText, type WaitNotices } from './wait-notices.ts';
 
 const MAX_ERROR_NAME_CHARS = 100;
+const SLOW_INTERRUPT_MS = 5_000;
+const SLOW_INTERRUPT_TEXT =
+  'it was interrupted, and has not ended yet. A cell ends only once its code has stopped and its changes are recorded, which can take minutes for large variables.';
 
 export interface NotebookStateResolverOptions
   extends PickDependencies<'loop' | 'isUp' | 'isHeard' | 'isOutOfReach'> {
@@ -78,7 +81,11 @@ export class NotebookStateResolver {
 
   /** Why the kernel is held up, in the sentences of the note under its cell; otherwise ''. */
   why(kernel: LiveKernel, state: NotebookState, reader: ExplanationAudience): string {
-    if (!isNotebookStalled(state)) return '';
+    if (!isNotebookStalled(state)) {
+      const { interruptedAt = Number.POSITIVE_INFINITY } = kernel.running ?? {};
+      const isLate = this.#options.loop.now() - interruptedAt >= SLOW_INTERRUPT_MS;
+      return isLate && state.is === 'running' ? SLOW_INTERRUPT_TEXT : '';
+    }
     const { notices, suspensionNotices } = this.#options;
     const { running } = kernel;
     const awaited = state.is === 'waiting' ? state.for : undefined;

@@ -1,4 +1,5 @@
 import { z } from 'zod';
+import { tooManyDaysText } from '../../../protocol/api/sign-in-links-and-csv.ts';
 import type { SiteChange } from '../../../protocol/api/site-changes.ts';
 import type { UserFileAccess } from '../../contents/user-files.ts';
 import type { UnixAccounts } from '../../grants/unix-accounts.ts';
@@ -25,7 +26,12 @@ export const RELEASE_NAME_BODY = z.strictObject({ keepFiles: z.boolean().default
 /** The body of a request for a new token. */
 export function newTokenBodySchema(limits: Pick<HttpLimits, 'mostTokenDays' | 'tokenDays'>) {
   return TOKEN.extend({
-    days: z.number().int().min(1).max(limits.mostTokenDays).default(limits.tokenDays),
+    days: z
+      .number()
+      .int()
+      .min(1)
+      .max(limits.mostTokenDays, tooManyDaysText(limits.mostTokenDays))
+      .default(limits.tokenDays),
     replaces: z.boolean().default(false).describe('revoke the token with this label first'),
   });
 }

@@ -187,6 +187,18 @@ test('a cell on a site whose only host is drained waits for a host, not for core
   assert.is(notebookRows(replayed(), undefined)[0]!.why, 'no host was in service');
 });
 
+test('a cell that goes on after an interrupt says so', async () => {
+  start();
+  const { id, client } = await open('a.ipynb');
+  client.run('hang');
+  assert.equal(await shown(), ['a.ipynb running']);
+  const why = () => admin().status(BOSS).kernels[0]!.why ?? '';
+  assert.is(why(), '');
+  kit.controlPlane.table.get(id)!.running!.interruptedAt = kit.controlPlane.loop.now();
+  await pause(6_000);
+  assert.match(why(), /^it was interrupted, and has not ended yet/);
+});
+
 test('a wait for a quota is listed, and speaks of "your cells" only to their owner', async () => {
   start({ ...ONE_GPU, config: { gpusPerHost: 2, replicas: 1 } });
   kit.controlPlane.quotas.set(USER.id, { gpus: 1 });
