@@ -32,7 +32,7 @@ export function runJobPass<Job extends OpenJob>(site: JobSite<Job>, jobs: readon
 
 /**
  * Names the job's line. A user's jobs in the same line start in the order of submission. Jobs whose
- * environment fails to start get a separate line, so that they do not hold up the user's other jobs.
+ * environment fails to start get a separate line, so they do not hold up the user's other jobs.
  */
 export function jobLineOf(state: SchedulerState, terms: JobTerms, isFailing: boolean): string {
   const { background, gpuType, gpus, cpus, memoryMb, kind, environment } = terms;
