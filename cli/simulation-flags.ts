@@ -31,11 +31,14 @@ export const SIMULATION_FLAGS: FlagTable = {
   seed: integerOption('seed', 0, 'random seed'),
   fixed: booleanOption('all hosts are up from the start to the end'),
   ideal: booleanOption(
-    'nothing takes time but cells and waiting for GPUs; --set switches latencies on',
+    'set all latencies, such as container starts, to zero; --set can switch single ones on again',
   ),
-  loop: stringOption('closed: think time starts at the reply; open: cells at their trace time', {
-    choices: ['closed', 'open'],
-  }),
+  loop: stringOption(
+    "closed: a user's pause before the next cell starts when the previous cell ends; open: cells are submitted at their times in the trace",
+    {
+      choices: ['closed', 'open'],
+    },
+  ),
   until: durationOption('until', 'stop the run at this time, such as 17.5h'),
   scenario: stringOption(
     'paper: the defaults; cloud: 5 min to boot, 5 GB models; fixed (or lab): fixed hosts, 24 GB GPUs, 5 GB models',
@@ -48,7 +51,7 @@ export const SIMULATION_FLAGS: FlagTable = {
     "size of every notebook's model, GB, whatever the trace says",
   ),
   config: stringOption('JSON file of options'),
-  set: { type: 'array', string: true, requiresArg: true, describe: 'options as key=value …' },
+  set: { type: 'array', string: true, requiresArg: true, describe: 'set options, as key=value …' },
   reports: stringOption('reports to write, such as summary,sessions; default all but events'),
 };
 

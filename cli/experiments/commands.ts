@@ -96,7 +96,9 @@ export function addExperimentCommands(program: CommandParser): void {
           default: '1',
         },
       ),
-      resample: booleanOption('resample the sessions for each seed, for intervals over workloads'),
+      resample: booleanOption(
+        "draw a new sample of the trace's sessions for each seed, so that the confidence intervals include variation in the workload",
+      ),
       ...SIMULATION_FLAGS,
       jobs: boundedIntegerOption(
         'jobs',
@@ -129,7 +131,7 @@ export function addExperimentCommands(program: CommandParser): void {
   addCommand(
     program,
     'fidelity <folder>',
-    'repeat a recorded live run in the simulator and show how far its measures are off',
+    'simulate a recorded live run, and show how far the simulated results are from the real ones',
     {
       seeds: boundedIntegerOption(
         'seeds',
@@ -176,14 +178,14 @@ function addExperimentGroup(program: CommandParser): void {
       group,
       'show <file>',
       "list an experiment's runs, their keys and existing results",
-      { ...STUDY, out: stringOption('folder of results to look into') },
+      { ...STUDY, out: stringOption('folder in which to look for existing results') },
       run('showExperiment'),
       EXPERIMENT,
     );
     return addCommand(
       group,
       'run <file>',
-      'perform the missing runs, then write CSV, figures and report.html',
+      "simulate an experiment's runs that have no results yet, then write CSV files, figures and report.html",
       {
         ...STUDY,
         out: stringOption('folder of results (default results/NAME), shared by shards'),
@@ -195,8 +197,12 @@ function addExperimentGroup(program: CommandParser): void {
         resume: booleanOption(
           'fail unless --out holds this experiment, unchanged; finished runs are reused even without this flag',
         ),
-        shard: stringOption('i/n: do the i-th of n parts; auto: as Slurm or Kubernetes says'),
-        only: stringOption('the one run with this key'),
+        shard: stringOption(
+          'i/n: run only the i-th of n parts of the experiment; auto: take i and n from Slurm or Kubernetes',
+        ),
+        only: stringOption(
+          'simulate only the run with this key, as listed by nbos experiment show',
+        ),
         timeout: durationOption('timeout', 'longest time of one run, such as 1h'),
         ...NAMES,
       },

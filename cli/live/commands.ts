@@ -111,7 +111,7 @@ function addServing(program: CommandParser, load: PolicyLoader): void {
       ...SHARED_FLAGS,
       ...DOCKER_FLAGS,
       'one-time-link': booleanOption(
-        'for logs: print a link that signs in one browser, and not the token',
+        'print a link that signs in one browser instead of the token, so that the token stays out of logs',
       ),
     },
     async (given) => (await import('./serve/serve-actions.ts')).serveGateway(given, load),
@@ -119,7 +119,7 @@ function addServing(program: CommandParser, load: PolicyLoader): void {
   addCommand(
     program,
     'agent',
-    'start one host: by NBOS_INVITATION, by a site file or --join, or for a gateway of the same data',
+    "start a host's agent, which finds its gateway through NBOS_INVITATION, a site file, --join, or a shared data directory",
     { ...AGENT_FLAGS, ...SHARED_FLAGS, ...DOCKER_FLAGS },
     async (given) => (await import('./serve/serve-actions.ts')).serveAgent(given),
   );
@@ -134,9 +134,9 @@ function addServing(program: CommandParser, load: PolicyLoader): void {
         'ids of hosts, separated by commas (without: the shared keys agents.keys only)',
       ),
       out: stringOption('folder for the files ID.keys (default DATA/keys/hosts)'),
-      renew: booleanOption('new keys for these hosts; their old ones are revoked'),
+      renew: booleanOption('make new keys for these hosts, and revoke their old ones'),
       secret: stringOption(
-        'in a pod: the Kubernetes secret to make of shared keys and a first token',
+        'when run in a pod: name of a Kubernetes secret to create, with the shared keys and a first token',
       ),
     },
     async (given) => (await import('./serve/host-key-files.ts')).writeHostKeyFiles(given),
@@ -148,7 +148,7 @@ function addServing(program: CommandParser, load: PolicyLoader): void {
     {
       data: stringOption('data directory of the gateway (default: that of the running one)'),
       config: SITE_FILE_FLAG,
-      for: durationOption('for', 'how long hosts may join with it', { default: '1h' }),
+      for: durationOption('for', 'how long the invitation is valid', { default: '1h' }),
       list: booleanOption('list the invitations that are still valid'),
       withdraw: stringOption('withdraw the invitation with this id'),
     },
@@ -210,7 +210,9 @@ function addInspecting(program: CommandParser): void {
       cells: integerOption('cells', 1, 'number of cells to show', { default: '1' }),
       follow: booleanOption('keep printing until the cell or job ends'),
       tail: integerOption('tail', 0, "begin with this many last lines of a job's log"),
-      id: stringOption('the cell to which nbos exec gave this id, printed as nbos exec prints it'),
+      id: stringOption(
+        'print the output of the cell that got this id from nbos exec, in the format of nbos exec',
+      ),
       ...CELL_OUTPUT_FLAGS,
     },
     async (given) => (await import('./jobs/actions.ts')).showJobOrKernelLogs(given),
@@ -219,7 +221,7 @@ function addInspecting(program: CommandParser): void {
   addCommand(
     program,
     'output <kernel>',
-    'write the retained outputs of a kernel into a notebook file',
+    'write the cell outputs that the server has kept for a kernel into a notebook file',
     {
       into: stringOption('the .ipynb file; cells are found by id or source', {
         demandOption: true,
@@ -236,7 +238,7 @@ function addChanging(program: CommandParser): void {
     'migrate <kernel>',
     'move a replica to another host',
     {
-      replica: stringOption('which one (default: as the policy chooses)'),
+      replica: stringOption('the replica to move (default: the policy chooses)'),
       to: stringOption('id of the host'),
     },
     change('migrateReplica'),
@@ -246,7 +248,11 @@ function addChanging(program: CommandParser): void {
     program,
     'sleep <kernel>',
     'hibernate a kernel: end its processes until its next cell, and keep its variables',
-    { force: booleanOption('also if it holds values that cannot move, which are then lost') },
+    {
+      force: booleanOption(
+        'hibernate even if the kernel has values that cannot be saved, which are then lost',
+      ),
+    },
     change('hibernateKernel'),
     KERNEL,
   );
@@ -256,9 +262,11 @@ function addChanging(program: CommandParser): void {
     'copy a notebook, and give the copy a kernel with the same variables',
     {
       to: stringOption('name of the new notebook, in the same directory', { demandOption: true }),
-      at: stringOption("an earlier state: a cell's number, or a name from %keep"),
+      at: stringOption(
+        "copy the variables of an earlier state, given as a cell's number or a name from %keep",
+      ),
       force: booleanOption(
-        'also if values would be missing, or both kernels would write to one file',
+        'fork even if the copy would lack values, or both kernels would write to one file',
       ),
     },
     async (given) => (await import('./exec/fork-actions.ts')).forkNotebook(given),
@@ -292,7 +300,9 @@ function addChanging(program: CommandParser): void {
     const label = stringOption('name of this token, where a user has several');
     const options = {
       label,
-      admin: booleanOption('may see and change what belongs to others'),
+      admin: booleanOption(
+        "make an administrator's token, which may see and change other users' work",
+      ),
       days: integerOption('days', 1, 'how long it is valid (default: option tokenDays, 90)'),
     };
     addCommand(group, 'add <name>', 'make a token and print it', options, change('addToken'), name);
@@ -324,7 +334,7 @@ function addChanging(program: CommandParser): void {
   addCommand(
     program,
     'shell [kernel]',
-    "open a shell that holds GPUs, or one in a kernel's directory and environment",
+    "open a shell with GPUs, or a shell in a given kernel's directory and environment",
     JOB_FLAGS,
     async (given) => (await import('./jobs/actions.ts')).runShellCommand(given),
     { kernel: { ...KERNEL['kernel'], demandOption: false } },
@@ -354,10 +364,15 @@ function addFaultGroup(program: CommandParser): void {
     fault(
       'kill-replica <kernel>',
       "kill a replica's process",
-      { replica: stringOption('which one (default: the executor)') },
+      { replica: stringOption('the replica to kill (default: the one that runs the cells)') },
       KERNEL,
     );
-    fault('disconnect-host <host>', 'cut a host off', { for: lasting }, host);
+    fault(
+      'disconnect-host <host>',
+      'disconnect a host from the rest of the site, to test a failure',
+      { for: lasting },
+      host,
+    );
     fault(
       'slow-host <host>',
       "delay a host's messages",
@@ -367,7 +382,7 @@ function addFaultGroup(program: CommandParser): void {
     fault('disk-full <host>', 'simulate a full disk on a host', { for: lasting }, host);
     return fault(
       'move-every-cell <state>',
-      'change the executor before each cell',
+      'run each cell on another replica than the previous cell, to test moves',
       {},
       { state: { type: 'string', choices: ['on', 'off'], describe: 'on or off' } },
     );
@@ -388,7 +403,7 @@ function addKernelspecGroup(program: CommandParser): void {
       addCommand(
         group,
         'install',
-        'add the kernelspec (nbclient, papermill, jupyter console)',
+        'install the kernelspec through which your own Jupyter, nbclient or papermill runs kernels on NotebookOS',
         {
           name,
           spec: stringOption(
@@ -402,7 +417,7 @@ function addKernelspecGroup(program: CommandParser): void {
         group,
         'uninstall',
         'remove the kernelspec',
-        { name, prefix: stringOption('where it was installed') },
+        { name, prefix: stringOption('the --prefix that was given at installation') },
         run('uninstallKernelspec'),
       );
       return addCommand(
@@ -410,7 +425,7 @@ function addKernelspecGroup(program: CommandParser): void {
         // `ignored` takes the arguments that Jupyter clients append for ipykernel, such as
         // nbclient's --HistoryManager options. Our kernelspec puts `--` before those arguments.
         'run <file> [ignored..]',
-        'the program that the kernelspec starts',
+        'connect a local Jupyter client to a NotebookOS kernel; the kernelspec runs this command for you',
         { spec: stringOption('kernelspec of the gateway') },
         async (given) => (await import('./kernelspec/actions.ts')).runKernelspecRelay(given),
         { file: { type: 'string', describe: 'connection file', demandOption: true } },
@@ -425,7 +440,7 @@ function addExtensionGroup(program: CommandParser): void {
     addCommand(
       group,
       'install',
-      'add the extension, on the machine where Jupyter runs',
+      "install NotebookOS's JupyterLab extension; run this on the machine where Jupyter runs",
       {
         prefix: stringOption('install into the Python environment PREFIX (default: of this user)'),
       },
@@ -435,7 +450,7 @@ function addExtensionGroup(program: CommandParser): void {
       group,
       'uninstall',
       'remove the extension',
-      { prefix: stringOption('where it was installed') },
+      { prefix: stringOption('the --prefix that was given at installation') },
       async (given) => (await actions()).uninstallExtension(given),
     );
   });
@@ -456,7 +471,7 @@ function addImageGroup(program: CommandParser): void {
         ),
         base: stringOption('Debian base image (default debian:bookworm-slim)'),
         bootstrap: booleanOption(
-          'make the base by debootstrap, where no registry can be reached (root)',
+          'build the base image with debootstrap, for machines that reach no registry; needs root',
         ),
         torch: booleanOption('add PyTorch with CUDA, and name the image notebookos/torch'),
         slim: booleanOption('leave out the C++ compiler, which torch.compile needs'),

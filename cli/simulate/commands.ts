@@ -47,9 +47,9 @@ export function addSimulationCommands(program: CommandParser): void {
   addCommand(
     program,
     'explain <run>',
-    'why a cell waits in a live notebook, or waited in a finished run',
+    'explain why a cell waits in a live notebook, or waited in a finished run',
     {
-      session: stringOption('id of the session, for a run'),
+      session: stringOption("id of the cell's session in a finished run"),
       cell: integerOption(
         'cell',
         0,
@@ -61,7 +61,8 @@ export function addSimulationCommands(program: CommandParser): void {
     {
       run: {
         type: 'string',
-        describe: 'folder of a finished run; or a notebook of the running system, or its kernel',
+        describe:
+          "folder of a finished run, or a notebook's path or kernel id on the running system",
         demandOption: true,
       },
     },
@@ -84,11 +85,17 @@ export function addSimulationCommands(program: CommandParser): void {
     return addCommand(
       group,
       'check <file>',
-      'run the shared suite on a policy file',
+      'test a policy file with the checks that the built-in policies pass',
       // The default of 10 s is generous: built-in policies need about 0.1 s per check.
       { timeout: durationOption('timeout', 'CPU time limit for each check', { default: '10s' }) },
       async (given) => (await import('./check-policy.ts')).checkPolicyFile(given),
-      { file: { type: 'string', describe: 'a .ts or .js file, or a name', demandOption: true } },
+      {
+        file: {
+          type: 'string',
+          describe: "a policy's .ts or .js file, or the name of a built-in policy",
+          demandOption: true,
+        },
+      },
     );
   });
   addCommand(
@@ -96,7 +103,7 @@ export function addSimulationCommands(program: CommandParser): void {
     'config',
     'list options with their units, defaults, legal values, sources and meanings',
     {
-      defaults: booleanOption('show the defaults, which is also done without it'),
+      defaults: booleanOption('show the default values; the same as giving no flag'),
       all: booleanOption('also list the internal options, as --json does'),
       effective: booleanOption(
         'show the values in force on the running gateway, and their origins',
@@ -118,7 +125,7 @@ function addStep(program: CommandParser): void {
     {
       trace: stringOption('file or folder of the trace', { demandOption: true }),
       policy: stringOption(
-        'name or file of the policy that decides all else; with shared, the program chooses GPUs',
+        'name or file of the policy that makes the decisions that your program does not; with shared, your program chooses GPUs',
         { default: 'batch-fcfs' },
       ),
       ...runFlags,
@@ -131,7 +138,7 @@ function addStep(program: CommandParser): void {
 
 const SITE_FLAGS = {
   trace: stringOption(
-    "a site's log or a folder of notebooks, from which to write one page on the servers that it needs",
+    "a cluster's log or a folder of notebooks; writes a one-page report on the servers that this workload needs",
   ),
   out: stringOption('with --trace: folder for report.html and plan.json'),
   replace: booleanOption('overwrite an earlier report in that folder'),
@@ -161,7 +168,9 @@ function addPlan(program: CommandParser): void {
       target: stringOption(
         "service-level target, such as 'daily_wait_minutes<2' or 'delay.p95<30s'; default with --trace: 5 minutes per user and day, and 'delay.p99<30s'",
       ),
-      users: booleanOption('answer how many users fit on --hosts'),
+      users: booleanOption(
+        'estimate how many users fit on --hosts hosts, instead of how many hosts are needed',
+      ),
       wait: stringOption('with --users: the most that a user may wait in a week (default 2h)'),
       policies: stringOption(
         'names or files, separated by commas (default: auto,reservation,notebookos, and batch-fcfs or with --users fair; with --trace: auto,culling,culling-saved,reservation,notebookos,plain-sharing, and batch queues for a log of jobs)',
@@ -169,7 +178,7 @@ function addPlan(program: CommandParser): void {
       seeds: boundedIntegerOption(
         'seeds',
         [1, MAX_SEEDS],
-        'workloads to try each number of hosts with',
+        'number of random workloads on which each cluster size is tried',
         {
           default: '5',
         },

@@ -18,15 +18,19 @@ const OUT: FlagTable = {
 
 /** Flags for the cluster that a trace's load is compared with. */
 const CLUSTER: FlagTable = {
-  hosts: integerOption('hosts', 1, 'hosts of the cluster that the load is compared with'),
-  'gpus-per-host': integerOption('gpus-per-host', 1, 'GPUs of such a host; default 8'),
+  hosts: integerOption(
+    'hosts',
+    1,
+    "number of hosts in the cluster that the trace's load is compared with",
+  ),
+  'gpus-per-host': integerOption('gpus-per-host', 1, 'GPUs per host in that cluster; default 8'),
 };
 
 /** The flags of `simulate` that affect whether a trace fits the cluster. */
 const RUN_SETTINGS: FlagTable = {
-  policy: stringOption('policy that is to run the trace; by default any'),
+  policy: stringOption('check that this policy can run the trace; by default any policy'),
   config: stringOption('JSON file of options, such as hostTypes'),
-  set: { type: 'array', string: true, requiresArg: true, describe: 'options as key=value …' },
+  set: { type: 'array', string: true, requiresArg: true, describe: 'set options, as key=value …' },
 };
 
 type Action =
@@ -52,7 +56,7 @@ export function addTraceCommands(program: CommandParser): void {
       addCommand(
         group,
         'import <path>',
-        'turn a trace of any format into a native one, which loads fast',
+        "convert a trace of any format to NotebookOS's own format, which loads fast",
         { ...OUT, ...TRACE_FLAGS },
         run('importTrace'),
         TRACE_PATH_ARGUMENT,
@@ -60,7 +64,7 @@ export function addTraceCommands(program: CommandParser): void {
       addCommand(
         group,
         'check <path>',
-        'say what is wrong or odd about a trace; fails when it cannot be used',
+        'report errors and oddities in a trace, and fail if it cannot be simulated',
         { ...CLUSTER, ...RUN_SETTINGS, ...TRACE_FLAGS },
         run('runTraceCheck'),
         TRACE_PATH_ARGUMENT,
@@ -79,7 +83,7 @@ export function addTraceCommands(program: CommandParser): void {
       addCommand(
         group,
         'synthesize',
-        'generate a workload like a published one, or the cells of a lab or a class',
+        'generate a synthetic trace that imitates a published workload, a lab or a class',
         {
           profile: stringOption(
             'adobe-15s, adobe-60s, lab or class; with measured cells and Run All: lab-run-all, class-run-all; with mixed model sizes too: lab-mixed, class-mixed; one notebook for all: class-lesson',
@@ -92,7 +96,11 @@ export function addTraceCommands(program: CommandParser): void {
           }),
           cells: integerOption('cells', 1, 'total number of cells (traces of 720 h and more)'),
           peak: numberOption('peak', 0, 'most GPUs reserved at one moment (traces below 720 h)'),
-          'gap-factor': numberOption('gap-factor', 0, 'think times are multiplied by this'),
+          'gap-factor': numberOption(
+            'gap-factor',
+            0,
+            'factor by which the pauses between cells are multiplied',
+          ),
           'run-factor': numberOption(
             'run-factor',
             0,
@@ -113,7 +121,7 @@ export function addTraceCommands(program: CommandParser): void {
       return addCommand(
         group,
         'sample <path>',
-        'cut a window out of a trace, with sessions up to a peak of reserved GPUs',
+        'cut a time window out of a trace, optionally with only as many sessions as fit a number of GPUs',
         {
           ...TRACE_SAMPLING_FLAGS,
           seed: integerOption('seed', 0, 'random seed', { default: '1' }),

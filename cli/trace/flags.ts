@@ -77,7 +77,11 @@ export function importOptionsFromFlags(
 export const TRACE_SAMPLING_FLAGS: FlagTable = {
   window: durationOption('window', 'length of the window cut out of the trace, such as 17.5h'),
   from: durationOption('from', 'start of the window (default: drawn from the seed)'),
-  peak: numberOption('peak', 0, 'most GPUs that the sessions drawn may reserve at one moment'),
+  peak: numberOption(
+    'peak',
+    0,
+    'keep only as many sessions as together reserve at most this many GPUs at any moment',
+  ),
 };
 
 export function samplingOptionsFromFlags(given: ParsedArguments, seed: number) {

@@ -40,7 +40,7 @@ export const GPU_OPTIONS = defineOptionGroup('cards', {
     max: 100,
     source: 'guess',
     meaning:
-      'during a cell, that memory is higher by a random share between 0 and this, unless the trace gives the peak',
+      "during a cell, a notebook's GPU memory is higher by a random share between 0 and this, unless the trace gives the peak",
   },
   oversizedShare: {
     default: 0.005,
@@ -85,7 +85,8 @@ export const GPU_OPTIONS = defineOptionGroup('cards', {
     default: 30_000,
     unit: 'ms',
     source: 'guess',
-    meaning: 'from the start of a cell that runs out of GPU memory until its user runs it again',
+    meaning:
+      'time from the start of a cell that runs out of GPU memory until its user runs it again',
   },
   parking: {
     default: true,
@@ -123,7 +124,8 @@ export const GPU_OPTIONS = defineOptionGroup('cards', {
     default: 60_000,
     unit: 'ms',
     source: 'code',
-    meaning: 'the same for a process that cannot be restarted, however long the neighbour has run',
+    meaning:
+      "as ownCardWaitMs, for a process that cannot be restarted, however long the neighbour's cell has run",
   },
   gpuContextMb: {
     default: 500,
@@ -145,7 +147,7 @@ export const GPU_OPTIONS = defineOptionGroup('cards', {
     min: 0.001,
     unit: 'GB/s',
     source: 'guess',
-    meaning: 'parking its tensors (2.1 s in all for 2.75 GiB in a public report)',
+    meaning: "speed of parking a process's tensors (2.1 s in all for 2.75 GiB in a public report)",
   },
   unparkMs: {
     default: 3_000,
@@ -160,21 +162,22 @@ export const GPU_OPTIONS = defineOptionGroup('cards', {
     min: 0.001,
     unit: 'GB/s',
     source: 'guess',
-    meaning: 'restoring its tensors (2.7 to 3.6 s in all for 2.75 GiB in a public report)',
+    meaning:
+      "speed of restoring a process's tensors (2.7 to 3.6 s in all for 2.75 GiB in a public report)",
   },
   processEndMs: {
     default: 500,
     fraction: true,
     unit: 'ms',
     source: 'guess',
-    meaning: 'from ending an idle process until its GPUs are free',
+    meaning: 'time from ending an idle process until its GPUs are free',
   },
   rebuildMs: {
     default: 3_000,
     fraction: true,
     unit: 'ms',
     source: 'guess',
-    meaning: 'starting a new process in the same container, with its imports',
+    meaning: 'time to start a new process in the same container, with its imports',
   },
   stateLoadMbPerS: {
     default: 1_000,
@@ -182,7 +185,7 @@ export const GPU_OPTIONS = defineOptionGroup('cards', {
     min: 0.001,
     unit: 'MB/s',
     source: 'guess',
-    meaning: "loading a saved model from the host's disk into a process",
+    meaning: "speed of loading a saved model from the host's disk into a process",
   },
   largeStateMb: {
     default: 1_000,

@@ -173,7 +173,7 @@ export const OPTIONS = {
       unit: 'hosts',
       source: 'code',
       meaning:
-        'hosts beyond the load in predictive rounds, where a policy differs; -1: bufferHosts',
+        'spare hosts that predictive scaling keeps beyond the load, if that differs from bufferHosts; -1: bufferHosts',
     },
     idleBufferHosts: {
       default: 1,
@@ -189,7 +189,7 @@ export const OPTIONS = {
       max: DAY_MS,
       unit: 'ms',
       source: 'code',
-      meaning: 'scaling rounds and subscription samples fall on its multiples',
+      meaning: 'interval at which the autoscaler runs and samples the subscription ratio',
     },
     scaleOutFactor: {
       default: 1.05,
@@ -285,7 +285,7 @@ export const OPTIONS = {
     strictOrder: {
       default: false,
       source: 'guess',
-      meaning: 'nothing overtakes the head of the queue',
+      meaning: 'no cell may start before the first one in the queue',
     },
     starvationMs: {
       default: 300_000,
@@ -431,14 +431,14 @@ export const OPTIONS = {
       fraction: true,
       unit: 'ms',
       source: 'code',
-      meaning: 'request hop, least',
+      meaning: 'shortest time that a request takes from the client to the scheduler',
     },
     gatewayMaxMs: {
       default: 5,
       fraction: true,
       unit: 'ms',
       source: 'code',
-      meaning: 'request hop, most',
+      meaning: 'longest time that a request takes from the client to the scheduler',
     },
     raftCommitMs: {
       default: [
@@ -570,7 +570,7 @@ export const OPTIONS = {
       min: 0.001,
       unit: 'MB/s',
       source: 'code',
-      meaning: 'large objects, read',
+      meaning: 'speed of reading large saved variables',
     },
     storeWriteMbPerS: {
       default: 175,
@@ -578,7 +578,7 @@ export const OPTIONS = {
       min: 0.001,
       unit: 'MB/s',
       source: 'code',
-      meaning: 'large objects, written',
+      meaning: 'speed of writing large saved variables',
     },
     storeVariationPct: {
       default: 5,
@@ -600,7 +600,7 @@ export const OPTIONS = {
       fraction: true,
       max: 10,
       source: 'summary',
-      meaning: 'its sigma (p99 about 1 GB)',
+      meaning: 'sigma of the log-normal size of stateMedianMb (p99 about 1 GB)',
     },
     coldStartMedianMs: {
       default: 15_000,
@@ -614,56 +614,56 @@ export const OPTIONS = {
       fraction: true,
       max: 10,
       source: 'guess',
-      meaning: 'its sigma',
+      meaning: 'sigma of the log-normal time of coldStartMedianMs',
     },
     prewarmedMinMs: {
       default: 100,
       fraction: true,
       unit: 'ms',
       source: 'code',
-      meaning: 'prewarmed container start, least',
+      meaning: 'shortest start time of a prewarmed container',
     },
     prewarmedMaxMs: {
       default: 500,
       fraction: true,
       unit: 'ms',
       source: 'code',
-      meaning: 'prewarmed container start, most',
+      meaning: 'longest start time of a prewarmed container',
     },
     hostStartMeanMs: {
       default: 15_000,
       fraction: true,
       unit: 'ms',
       source: 'code',
-      meaning: 'provisioning of a host: normal, mean',
+      meaning: 'mean time to provision a host, which is normally distributed',
     },
     hostStartSdMs: {
       default: 2_000,
       fraction: true,
       unit: 'ms',
       source: 'code',
-      meaning: 'its standard deviation',
+      meaning: 'standard deviation of the time to provision a host',
     },
     hostStopMeanMs: {
       default: 10_000,
       fraction: true,
       unit: 'ms',
       source: 'code',
-      meaning: 'release of a host: normal, mean',
+      meaning: 'mean time to release a host, which is normally distributed',
     },
     hostStopSdMs: {
       default: 1_000,
       fraction: true,
       unit: 'ms',
       source: 'code',
-      meaning: 'its standard deviation',
+      meaning: 'standard deviation of the time to release a host',
     },
     deviceStartMs: {
       default: 174,
       fraction: true,
       unit: 'ms',
       source: 'code',
-      meaning: 'start of CUDA before a model is loaded',
+      meaning: 'time to start CUDA before a model is loaded',
     },
     hostToDeviceGbPerS: {
       default: 11.1,
@@ -671,7 +671,7 @@ export const OPTIONS = {
       min: 0.001,
       unit: 'GB/s',
       source: 'code',
-      meaning: 'model parameters, host to device',
+      meaning: 'speed of copying a model from RAM to the GPU',
     },
     deviceToHostGbPerS: {
       default: 12.5,
@@ -679,7 +679,7 @@ export const OPTIONS = {
       min: 0.001,
       unit: 'GB/s',
       source: 'code',
-      meaning: 'model parameters, device to host',
+      meaning: 'speed of copying a model from the GPU to RAM',
     },
     modelSizesMb: {
       default: {
@@ -832,7 +832,7 @@ export const OPTIONS = {
       max: 10000000000000,
       unit: 'ms',
       source: 'guess',
-      meaning: 'cells submitted before it are marked in the column warmup',
+      meaning: 'cells submitted before this time are marked in the column warmup',
     },
     oversize: {
       default: 'error',

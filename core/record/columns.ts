@@ -98,7 +98,7 @@ export const CELL_COLUMNS: readonly ReportColumn[] = [
   number('gpus', 'GPUs asked for'),
   integer('vram_mb', 'GPU memory asked for'),
   text('status', 'completed, aborted, rejected or unfinished'),
-  text('reason', 'why it started when it did, a code of core/delay-reasons.ts'),
+  text('reason', 'why the cell started when it did, as one of the reason codes below'),
   integer('warmup', '1 when submitted during the warm-up'),
   integer(
     'immediate',
@@ -186,7 +186,7 @@ export const TIMELINE_COLUMNS: readonly ReportColumn[] = [
     'oracle_gpus',
     'GPUs of the cells that would run had every cell started at its submission',
   ),
-  integer('oracle_hosts', 'the same rounded up to whole hosts of the first type'),
+  integer('oracle_hosts', 'oracle_gpus, rounded up to whole hosts of the first type'),
 ];
 
 /** Each sample has a row for each GPU, and a row with `host` -1 for what belongs to no GPU. */
@@ -238,11 +238,17 @@ const PERCENTILES = [50, 90, 95, 99] as const;
 export const SUMMARY_COLUMNS: readonly ReportColumn[] = [
   text('trace', 'name of the trace'),
   text('policy', 'policy'),
-  integer('seed', 'seed of the draws'),
+  integer('seed', 'random seed'),
   integer('replicas', 'replicas of a kernel'),
   integer('hosts_max', 'most hosts allowed'),
-  integer('trace_end_ms', 'end of the trace at its own times, or the cut'),
-  integer('done_ms', 'when every cell was answered and every session closed, or the cut'),
+  integer(
+    'trace_end_ms',
+    'when the trace ends at its recorded times, or --until if that is earlier',
+  ),
+  integer(
+    'done_ms',
+    'when every cell was answered and every session closed, or --until if that is earlier',
+  ),
   integer('makespan_ms', 'from the first submission to the last reply'),
   integer('sessions', 'sessions opened'),
   integer('cells', 'cells submitted'),
@@ -313,7 +319,7 @@ export const SUMMARY_COLUMNS: readonly ReportColumn[] = [
     number('waited_hours', 'start_wait_hours + suspended_hours'),
     number(
       'worst_user_waited_hours',
-      'the same of the user who waited most; without users, of a session',
+      'waited_hours of the user who waited most, or of a session if the trace has no users',
     ),
     number('over_5s_share', 'share of completed cells with a delay over 5 s'),
     integer('state_losses', 'cells submitted to a kernel that was stopped without its variables'),
@@ -363,13 +369,19 @@ export const SUMMARY_COLUMNS: readonly ReportColumn[] = [
     ),
     integer('user_days', 'days of the trace on which a user submits a cell, added up over users'),
     number('daily_wait_minutes', 'minutes waited per user and day: waited_hours x 60 / user_days'),
-    number('worst_user_daily_wait_minutes', 'the same of the user for whom it is highest'),
+    number(
+      'worst_user_daily_wait_minutes',
+      'the previous column, for the user for whom it is highest',
+    ),
     integer('delay_max_ms', 'largest interactivity delay'),
     number(
       'daily_lost_minutes',
       'minutes lost per user and day: waiting for cells to start or reply, suspension, slowdown and repeated cells',
     ),
-    number('worst_user_daily_lost_minutes', 'the same of the user for whom it is highest'),
+    number(
+      'worst_user_daily_lost_minutes',
+      'the previous column, for the user for whom it is highest',
+    ),
     number(
       'slowed_hours',
       'run time that neighbours on shared GPUs added to completed cells; not part of busy_gpu_hours',

@@ -15,7 +15,10 @@ const HOST = {
     'silence after which a peer no longer counts as a Raft leader',
     HOST_SILENCE_BOUNDS,
   ],
-  orphanMs: [15_000, 'stall of an agent after which its cells pause, if the site has other hosts'],
+  orphanMs: [
+    15_000,
+    'time for which an agent may hang before its cells pause, if the site has other hosts',
+  ],
   reportBytes: [
     16 * 2 ** 20,
     "old replies and variable names in a host's report; the largest are shortened",

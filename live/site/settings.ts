@@ -67,7 +67,7 @@ export const SHARED_SETTINGS = {
     member: false,
     stored: 'site.path',
   }),
-  set: setting('texts', 'options as key=value …', FLAG_ONLY),
+  set: setting('texts', 'set options, as key=value …', FLAG_ONLY),
   workspace: setting(
     'path',
     'directory of notebooks, the same on all machines (default: the current one)',

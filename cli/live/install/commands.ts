@@ -23,7 +23,9 @@ export function addInstallCommands(program: CommandParser): void {
       python: stringOption(
         'Python of kernels (default: the first with ipykernel, else a new environment)',
       ),
-      docker: booleanOption('run kernels in containers; --no-docker ends that'),
+      docker: booleanOption(
+        'run kernels in containers; --no-docker switches back to plain processes',
+      ),
       image: stringOption(
         'with --docker: image of kernels (default: one without PyTorch; notebookos/torch:2 has it; both are built here)',
       ),

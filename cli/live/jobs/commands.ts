@@ -27,7 +27,9 @@ export const JOB_FLAGS: FlagTable = {
   ),
   time: durationOption('time', 'end the job after this run time, such as 90min or 8h'),
   name: stringOption('a name for nbos jobs and nbos cancel, which the jobs of a sweep can share'),
-  env: stringOption('NAME=VALUE, or NAME for its value here; repeatable, and stored encrypted'),
+  env: stringOption(
+    'environment variable for the job: NAME=VALUE, or NAME to pass on your own value; repeatable, and stored encrypted',
+  ),
   environment: stringOption("name of the environment or Python kernelspec (default: the site's)"),
   cwd: stringOption(
     'working directory, absolute or relative to the workspace (default: the current one)',
@@ -53,19 +55,22 @@ export function addJobCommands(program: CommandParser): void {
       retries: boundedIntegerOption(
         'retries',
         [0, 100],
-        'how often to start again if the host is lost',
+        'how many times to restart the job if its host is lost',
       ),
       output: stringOption(
         "file for the notebook with its outputs; {id} is the job's id (default: the notebook itself, or NAME.{id}.ipynb with parameters)",
       ),
       parameter: stringOption(
-        'NAME VALUE for a notebook: a number, True, False, None or text; repeatable',
+        "NAME VALUE of a notebook's parameter, read as a number, True, False, None or text; repeatable",
         { alias: 'p', nargs: 2 },
       ),
-      'parameter-raw': stringOption('NAME VALUE for a notebook, always as text; repeatable', {
-        alias: 'r',
-        nargs: 2,
-      }),
+      'parameter-raw': stringOption(
+        "NAME VALUE of a notebook's parameter, always read as text; repeatable",
+        {
+          alias: 'r',
+          nargs: 2,
+        },
+      ),
       'parameters-file': stringOption('JSON file with an object of parameters', { alias: 'f' }),
     },
     async (given) => (await import('./actions.ts')).runJob(given),

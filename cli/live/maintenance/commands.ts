@@ -132,8 +132,10 @@ function addUserCommands(program: CommandParser): void {
           numberOrStringOption(each.help),
         ]),
       ),
-      weight: numberOrStringOption('share of the GPUs when users take turns (others have 1)'),
-      priority: numberOrStringOption('a higher number gets its turn first (others have 0)'),
+      weight: numberOrStringOption(
+        "the user's relative share of the GPUs when users compete for them (others have 1)",
+      ),
+      priority: numberOrStringOption('users with a higher priority get GPUs first (others have 0)'),
     },
     users('changeQuota'),
     { name: { type: 'string', describe: 'name of the user', demandOption: true } },

@@ -51,7 +51,12 @@ export function addPeopleCommands(users: CommandParser): CommandParser {
     users,
     'remove [names..]',
     "end these users' tokens, logins, secrets, jobs, kernels and variables; their files stay",
-    { ...FROM, 'keep-variables': booleanOption('retain the variables, as after any shutdown') },
+    {
+      ...FROM,
+      'keep-variables': booleanOption(
+        "keep the users' saved variables, as after an ordinary shutdown of their kernels",
+      ),
+    },
     action('removePeople'),
     NAMES,
   );

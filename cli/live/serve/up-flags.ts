@@ -5,7 +5,7 @@ const ALL: FlagTable = {
   ...GATEWAY_FLAGS,
   ...SHARED_FLAGS,
   ...DOCKER_FLAGS,
-  split: booleanOption('gateway and each host as a process of its own'),
+  split: booleanOption('run the gateway and each host as separate processes'),
   'restart-gateway': booleanOption(
     'run the gateway as a process of its own, and restart it if it ends',
   ),

@@ -41,7 +41,7 @@ const KERNEL = {
   ],
   saveWithCellMs: [
     500,
-    'most that saving adds to a short cell; more is saved in a pause; 0: no limit',
+    'most time that saving may add to a short cell; larger changes are saved when the kernel is idle; 0: no limit',
     ZERO_ALLOWED_BOUNDS,
   ],
   slowSaveMs: [
@@ -51,7 +51,7 @@ const KERNEL = {
   ],
   maxLagMs: [
     300_000,
-    'time without a long enough pause after which such a kernel is saved although a cell waits',
+    'if a kernel has had no pause long enough to save it for this time, it is saved although a cell must wait',
   ],
 
   /** Interval of recording changes while threads or timers run. */

@@ -39,7 +39,7 @@ export const QUOTA_DEFINITIONS = {
   stateMb: {
     option: 'userStateMb',
     flag: 'state-mb',
-    help: 'most MB of variables',
+    help: 'most MB of saved variables',
     column: 'variables, MB',
     unit: 'MB of variables',
   },

@@ -5,17 +5,17 @@ import { code, joinEqualRows, page, table } from './markdown.ts';
 export function columnsPage(): string {
   return page('CSV columns', [
     'Simulated and live runs write the same reports. Times count from the start of the trace, ' +
-      'GPUs may be fractional, and shares range from 0 to 1. A name ends in its unit, unless ' +
+      'GPUs may be fractional, and shares range from 0 to 1. A column name ends in its unit, unless ' +
       'the unit is given in parentheses.',
     ...(Object.keys(REPORTS) as ReportName[]).flatMap((report) => [
       `## ${report}`,
       table(['Column', 'Meaning'], joinEqualRows(rowsOf(report))),
     ]),
     '## Reason codes',
-    'Why a cell started when it did, or never ran.',
+    'The column `reason` of `cells.csv` says why a cell started when it did, or never ran.',
     codeTable(DELAY_REASONS),
     '## Refusal codes',
-    'Why a host did not take a cell, as `nbos explain` and `events.csv` report it.',
+    '`nbos explain` and `events.csv` use these codes to say why a host did not take a cell.',
     codeTable(HOST_REFUSALS),
   ]);
 }

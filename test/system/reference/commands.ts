@@ -153,7 +153,9 @@ function commandLink({ usage }: Declared): string {
 
 function summaryOf(command: Declared): string {
   const links = groupsOf(command).map(([name]) => groupLink(name));
-  const more = links.length === 0 ? '' : ` Also takes the ${links.join(', ')} flags.`;
+  const list = new Intl.ListFormat('en-GB');
+  const more =
+    links.length === 0 ? '' : ` This command also takes the ${list.format(links)} flags.`;
   return `${command.summary[0]!.toUpperCase()}${command.summary.slice(1)}.${more}`;
 }
 

@@ -76,8 +76,8 @@ export function librariesPage(cases: readonly LibraryCase[]): string {
     .map((each) => [each.libraries.map(code).join(', '), title(each), each.known_failure]);
   return page('Libraries whose state is tested', [
     'Each [test case](../../test/system/libraries/README.md) creates objects, changes them and uses them ' +
-      'again, with a move to a new process before every cell. The results equal those of a plain ' +
-      'kernel, or the kernel stays on its host (it is *pinned*) and its status says why. The cases ' +
+      'again, with a move to a new process before every cell. A case passes if its results equal those of a plain ' +
+      'kernel, or if the kernel stays on its host (it is *pinned*) and its status says why. The tests ' +
       'run on CPUs, and cover only the classes and the state that are listed here.',
     table(
       [
@@ -88,25 +88,25 @@ export function librariesPage(cases: readonly LibraryCase[]): string {
       ],
       rows,
     ),
-    'The cases also cover:',
+    'The tests also cover:',
     [
       `* the [set-up calls](saving-rules.md#set-up-calls) of ${withCase(SET_UP_CALLS)};`,
       `* objects that a \`with\` block has closed, in ${withCase(CLOSED_OBJECTS)};`,
       `* ${namesOf(libraries.filter((each) => each.isIndirect))}, as the table's libraries use them.`,
     ].join('\n'),
     '## Other libraries',
-    'Objects of other libraries are saved too. Such a library [keeps the process]' +
+    'Objects of other libraries are saved too. An untested library [keeps a kernel from moving or hibernating]' +
       '(../guarantees.md#silent-losses) in three cases:',
     [
-      '* It pickles one of your objects with its own code, which may leave something out.',
-      '* Something inside it differs from what its import left, such as a counter, a cache or a ' +
-        'random generator. Its loggers and plain settings are saved, and do not count.',
-      '* It has native code, or an object whose state cannot be read, and a cell can have called ' +
-        'it. An import statement is no call, but any use in one of your modules is.',
+      '* The library pickles one of your objects with its own code, which may leave something out.',
+      '* The library has changed since its import, for example in a counter, a cache or a ' +
+        'random generator. Changes to its loggers and plain settings are saved, and do not count.',
+      '* The library has native code, or an object whose state cannot be read, and a cell may have ' +
+        'called it. Importing a library does not count as calling it, but any use of the library in one of your modules does.',
     ].join('\n'),
     'A kernel uses a library if a cell imports it, a module beside the notebook imports it at its ' +
       'top level, or a variable holds one of its objects. The standard library, your own modules ' +
-      'and the dependencies that a library loads do not count.',
+      'and the dependencies that a library loads never count as untested libraries.',
     failures.length > 0 ? '## Known failures' : '',
     failures.length > 0 ? 'A library with a known failure does not count as tested.' : '',
     table(['Import name', 'Case', 'What goes wrong'], failures),

@@ -53,7 +53,7 @@ export function optionsPage(): string {
       ),
     );
   return page('Options', [
-    'Set options with `--set name=value` or `--config file.json`. A name ends in its unit, and ' +
+    'Set options with `--set name=value` or `--config file.json`. Option names end in their unit, and ' +
       'times in ms may be written like `30s` or `17.5h`. A ' +
       'distribution is a list of `[percent, ms]` points. `nbos config` also prints bounds and ' +
       'the source of each default; with `--json`, it prints long defaults in full.',
