@@ -187,5 +187,6 @@ function starvesAt(
 ): number {
   if (starvationMs === 0 || waitingSince === -1) return Infinity;
   if (state !== 'suspended' || share === undefined) return waitingSince + starvationMs;
-  return share.charged > 0 ? Infinity : Math.max(waitingSince, share.at) + starvationMs;
+  const { charged, chargedAt = -1 } = share;
+  return charged > 0 ? Infinity : Math.max(waitingSince, chargedAt) + starvationMs;
 }

@@ -23,6 +23,8 @@ export interface UserShare {
   early: number;
   /** when the moving averages `lately` and `early` were last updated */
   at: number;
+  /** the latest time up to `at` at which `charged` was above 0; -1 or absent if there was none */
+  readonly chargedAt?: number;
 }
 
 /** Why a waiting cell comes before others, the strongest reason first. */
@@ -153,11 +155,21 @@ export function currentUserShare(state: ShareContext, user: number): Readonly<Us
   const { config, now, shares } = state;
   const share = shares.get(user);
   if (share === undefined)
-    return { user, weight: 1, priority: 0, charged: 0, lately: 0, early: 0, at: now };
+    return {
+      user,
+      weight: 1,
+      priority: 0,
+      charged: 0,
+      lately: 0,
+      early: 0,
+      at: now,
+      chargedAt: -1,
+    };
   const { weight, priority, charged, at } = share;
   const lately = currentUsageAverage(state, share);
   const early = share.early * decayFactor(now - at, EARLY_SLICES * Math.max(1, config.timeSliceMs));
-  return { user, weight, priority, charged, lately, early, at: now };
+  const chargedAt = charged > 0 ? now : (share.chargedAt ?? -1);
+  return { user, weight, priority, charged, lately, early, at: now, chargedAt };
 }
 
 /** The moving average `lately` of a stored share, as of now. */

@@ -171,6 +171,15 @@ test('a higher priority comes first, and the lower one is not starved', () => {
   assert.ok(held.get('ann')! > 0.7 && held.get('ann')! < 1.2, `${[...held]}`);
 });
 
+test("a user's cells without a GPU do not keep her suspended cell from its turns", () => {
+  const cells = Array.from({ length: 100 }, (_, at) => [at * 20 * MINUTE_MS, 1_000] as const);
+  const trainings = ['ann', 'bob'].flatMap((user) => greedy(user, 1, 2, 2 * DAY_MS));
+  const trace = traceOf([...trainings, { user: 'ann', gpus: 0, cells }]);
+  const options = { ...ONE_HOST, userPriorities: { bob: 1 }, parkMs: 1_000, unparkMs: 1_000 };
+  const { held } = play(trace, options, { untilMs: DAY_MS });
+  assert.ok(held.get('ann')! > 0.7, `${[...held]}`);
+});
+
 test('a weight for a user whom the trace lacks, or one of 0, is refused', () => {
   const trace = traceOf([TRAINING]);
   assert.throws(
