@@ -31,7 +31,7 @@ const CAUSES: Readonly<Record<PlannerWaitCause, string>> = {
   busy: 'A notebook on its GPU runs a cell without a GPU, and cannot give way yet.',
   'just-used': 'A notebook on its GPU was in use recently, and gives way if it stays idle.',
   crowded:
-    'Notebooks in use fill the host, and no more can be parked, so further ones enter one at a time.',
+    'Recently used notebooks fill the memory of its host, so further ones enter one at a time.',
   'sweep-unmeasured': 'It starts once the GPU memory of your previous job has been measured.',
   'sweep-full': `At most ${MAX_USER_JOBS_PER_GPU} of your jobs share one GPU.`,
   'before-move': 'Its notebook moves to another GPU once its variables are saved.',
@@ -61,7 +61,9 @@ const OBJECTIONS: Readonly<Record<PreemptionObjection, string>> = {
 const ORIGINS: Readonly<Record<NonNullable<GpuMemoryShortage['origin']>, string>> = {
   context: 'That is what it takes to start CUDA.',
   repeat:
-    'It gets a whole GPU, because the same code has just failed. Changed code does not wait for that.',
+    'It gets a whole GPU, because the same code failed last time. Changed code does not wait for that.',
+  'failed-size':
+    'It waits for more GPU memory than this notebook had when it ran out. To try with less, interrupt it and run a smaller cell.',
   sweep: 'That is what a running job of the same program holds.',
   'earlier-size': 'The notebook had that much before it gave way.',
 };
@@ -111,7 +113,7 @@ function shortageText(
   gbText: (mb: number) => string,
 ): string[] {
   if (needMb <= roomMb) return [];
-  if (origin === 'repeat') return [ORIGINS[origin]];
+  if (origin === 'repeat' || origin === 'failed-size') return [ORIGINS[origin]];
   if (gbText(needMb) === gbText(roomMb))
     return [
       `It needs a little more than the ${gbText(roomMb)} of GPU memory that others leave it.`,

@@ -35,7 +35,7 @@ export function usageRows(usage: UserUsage): [string, string][] {
     [memoryMb.used > 0 || memoryMb.most > 0, 'Memory', share(memoryMb, sizeText)],
     [cpus.most > 0, 'CPU cores', share(cpus)],
     [isNear(kernels), 'Open notebooks, terminals and jobs', share(kernels)],
-    [isNear(stateMb) || stateMb.used >= MIN_SHOWN_MB, 'Saved variables', share(stateMb, sizeText)],
+    [isNear(stateMb) || stateMb.used >= MIN_SHOWN_MB, 'Saved variables', share(stateMb, savedText)],
     [jobLogsMb >= MIN_SHOWN_MB, 'Job logs', sizeText(jobLogsMb)],
   ];
   return rows.filter(([isShown]) => isShown).map(([, label, value]) => [label, value]);
@@ -49,6 +49,11 @@ function hoursText(hours: number): string {
   return hours < 1 ? `${Math.round(hours * 60)} min` : `${rounded(hours)} h`;
 }
 
-function sizeText(mb: number): string {
-  return mb < 1024 ? `${Math.round(mb)} MB` : gbText(mb);
+function sizeText(mb: number, mbPerGb = 1024): string {
+  return mb < mbPerGb ? `${Math.round(mb)} MB` : gbText(mb, mbPerGb);
+}
+
+/** Saved variables are counted in decimal units, as on the other pages. */
+function savedText(mb: number): string {
+  return sizeText(mb, 1000);
 }

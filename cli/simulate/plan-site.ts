@@ -4,6 +4,7 @@ import { hostTypesOf } from '../../core/config/config.ts';
 import { formatDuration } from '../../core/config/duration.ts';
 import type { Config, PartialConfig } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
+import { minBy } from '../../core/min-by.ts';
 import { pluralize } from '../../core/number-text.ts';
 import { compareWithRecordedWaits } from '../../experiments/capacity/recorded-waits.ts';
 import type { UnusedLogFact } from '../../experiments/capacity/recorded-waits-text.ts';
@@ -25,6 +26,7 @@ import {
   siteCapacityText,
 } from '../../experiments/capacity/site-capacity-report.ts';
 import {
+  type ClusterSizing,
   largestClusterToSearch,
   planSite,
   type SitePlan,
@@ -166,9 +168,8 @@ async function planServers(
     ({ name, usefulHosts }, at) =>
       usefulHosts !== undefined && (at === 0 || JOB_POLICIES.split(',').includes(name)),
   );
-  const idleMinutes = Math.max(...tooSlow.map(({ dailyWaitMinutes }) => dailyWaitMinutes));
-  const loosened =
-    target === TARGET && tooSlow.length > 0 ? loosenedTarget(idleMinutes) : undefined;
+  const slowest = minBy(tooSlow, ({ dailyWaitMinutes }) => [-dailyWaitMinutes]);
+  const loosened = target === TARGET && slowest ? loosenedTarget(slowest) : undefined;
   if (loosened !== undefined) {
     question.target = loosened.target;
     plan = await search();
@@ -227,13 +228,16 @@ function unusedLogFactsOf({ notes, trace }: ServersToPlan): UnusedLogFact[] {
 
 /**
  * Replaces TARGET where even idle servers miss it, as when kernels run few cells or users submit
- * many jobs. `idleMinutes` is the daily wait that remains on such servers.
+ * many jobs. The argument is the policy with the longest wait on such servers.
  */
-function loosenedTarget(idleMinutes: number): { target: ServiceLevelTarget; warning: string } {
+function loosenedTarget({ name, dailyWaitMinutes: idleMinutes }: ClusterSizing): {
+  target: ServiceLevelTarget;
+  warning: string;
+} {
   const isAboveLimit = idleMinutes >= DAILY_WAIT_MINUTES;
   const limit = DAILY_WAIT_MINUTES + (isAboveLimit ? Math.ceil(idleMinutes) : 0);
   const warning = isAboveLimit
-    ? `on any number of servers, a user waits ${minutesText(idleMinutes)} minutes a day for kernels to start and models to load. The plan allows ${limit} minutes a day in all, and sets no limit for single cells.`
+    ? `under the policy ${name}, on any number of servers, a user waits ${minutesText(idleMinutes)} minutes a day for kernels to start and models to load. The plan allows ${limit} minutes a day in all, and sets no limit for single cells.`
     : 'on no number of servers do 99 % of the cells start within 30 s, because starting kernels and loading models take longer. The plan limits only the minutes waited a day.';
   return {
     target: { ...parseTarget(`daily_wait_minutes<${limit}`), dailyWaitMinutes: limit },

@@ -3,6 +3,7 @@ import {
   cudaContextMbOf,
   occupiedMb,
   occupiesGpu,
+  withMarginMb,
 } from '../gpus/memory-booking.ts';
 import { isLongCellWithoutGpuMemory } from '../gpus/process-tracking.ts';
 import { contendedSaveMs, moveMs } from '../gpus/save-and-move-estimates.ts';
@@ -184,10 +185,13 @@ function originOf(
 ): GpuMemoryShortage['origin'] {
   const { proc } = candidate;
   if (state === 'suspended') return undefined;
+  const { neededMb = 0, failedMb } = sessions[session]!.gpuUse ?? {};
+  const isRemembered = failedMb !== undefined && neededMb === withMarginMb(failedMb);
+  if (isRemembered && !hasCudaStarted(proc)) return 'failed-size';
   if (sharing?.repeat !== undefined) return 'repeat';
   if (isMemoryNeedUnknown(candidate, claim)) return 'context';
   if (!hasCudaStarted(proc)) return sharing?.sweep === undefined ? undefined : 'sweep';
-  return (sessions[session]!.gpuUse?.neededMb ?? 0) > proc.keptMb ? 'earlier-size' : undefined;
+  return neededMb > proc.keptMb ? 'earlier-size' : undefined;
 }
 
 /** Whether a cell waits for more memory on the GPU, and so will free what it holds when it ends. */

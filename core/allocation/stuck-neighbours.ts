@@ -104,6 +104,15 @@ export function learnFailedSize(state: SchedulerState, session: Session): Place 
 }
 
 /**
+ * Call when a user interrupts a waiting cell. If it waited for the size at which the notebook failed
+ * before its restart, the notebook may try again with less, as its user may now want a smaller model.
+ */
+export function forgetFailedSize(session: Session, { wait }: Execution): void {
+  if (wait?.reason !== 'memory' || wait.shortage.origin !== 'failed-size') return;
+  Object.assign(gpuUseOf(session), { failedMb: undefined, neededMb: 0 });
+}
+
+/**
  * A simulated user whose notebook is stuck without enough room restarts its kernel, as the error's
  * note advises, and as she does under plain sharing. Returns whether she does.
  */

@@ -1,3 +1,4 @@
+import { forgetFailedSize } from '../allocation/stuck-neighbours.ts';
 import { NbosError } from '../errors.ts';
 import type { CellSubmitted } from '../events.ts';
 import { stopContainer, stopOtherGangContainers } from '../hosts/containers.ts';
@@ -87,7 +88,10 @@ function waitingCell(state: SchedulerState, session: Session, cell: number): Exe
 
 /** Releases the resources taken for a cell that has not started. A migration still completes. */
 function withdraw(state: SchedulerState, session: Session, execution: Execution): void {
-  if (execution.state === 'gpu-wait') removeFromGpuQueue(state, execution);
+  if (execution.state === 'gpu-wait') {
+    forgetFailedSize(session, execution);
+    removeFromGpuQueue(state, execution);
+  }
   // Jobs that would have delayed this one may now start.
   if (state.policy.backfills) markPlacementQueueDirty(state);
   if (execution.state !== 'container-wait') return;

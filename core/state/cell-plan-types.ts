@@ -91,7 +91,7 @@ export interface GpuMemoryShortage {
   readonly roomMb: number;
   readonly totalMb: number;
   /** where `needMb` comes from, unless it is the notebook's present size */
-  readonly origin: 'context' | 'repeat' | 'sweep' | 'earlier-size' | undefined;
+  readonly origin: 'context' | 'repeat' | 'failed-size' | 'sweep' | 'earlier-size' | undefined;
 }
 
 /**

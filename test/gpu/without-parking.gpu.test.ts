@@ -46,13 +46,41 @@ onPretend(
       await ann.printed('begun = (n for n in range(3)); next(begun)');
       await lab.untilState(ann, 'stuck');
       const bob = await lab.notebook();
-      assert.match(await bob.failure('tiny.malloc(6000)'), '3.3 GB stay with idle notebooks');
+      assert.match(await bob.failure('tiny.malloc(6000)'), '3.3 GB stay with notebooks');
       const repeat = bob.printed('tiny.malloc(6000)');
       await lab.until('the repeat waits', async () =>
         (await lab.host.system.kernel(bob.id)).why?.includes('neither parked nor restarted'),
       );
       await ann.printed('del begun');
       await repeat;
+    } finally {
+      await lab.stop();
+    }
+  },
+);
+
+onPretend(
+  test,
+  'a restarted notebook waits for the size at which it failed, until its user interrupts that',
+  async () => {
+    const lab = await Lab.up(1, ['parking=false']);
+    const { system } = lab.host;
+    try {
+      const [ann, bob] = [await lab.notebook(3_000), await lab.notebook(100)];
+      for (const each of [ann, bob]) {
+        await each.printed('begun = (n for n in range(3)); next(begun)');
+        await lab.untilState(each, 'stuck');
+      }
+      assert.match(await bob.failure('tiny.malloc(6000)'), /begun.*Delete that, or restart/);
+      await system.fetch(`/api/kernels/${bob.id}/restart`, { method: 'POST' });
+      const small = 'import tiny; tiny.malloc(100); print("fits")';
+      const waiting = lab.start(bob, small);
+      await lab.until('the first GPU cell waits', async () =>
+        (await system.kernel(bob.id)).why?.includes('To try with less, interrupt it'),
+      );
+      await lab.interrupt(bob);
+      await waiting.done;
+      assert.match(await bob.printed(small), 'fits');
     } finally {
       await lab.stop();
     }

@@ -189,10 +189,11 @@ export class SharedGpuCellMonitor {
     const held = unsavedStateText(this.#deps.table.log);
     const stuckMb = this.#deps.devices.stuckMb();
     if (stuckMb > 0) {
-      const again = `${gbText(stuckMb)} stay with idle notebooks that can be neither parked nor restarted; nbos status lists them as stuck. Run it again unchanged, and it waits for more memory.`;
+      const stuck = `${gbText(stuckMb)} stay with notebooks that can be neither parked nor restarted; nbos status lists them as stuck.`;
+      // Two stuck notebooks cannot wait for each other, so a plain repeat may fail again at once.
       return held === ''
-        ? again
-        : `${again} Your notebook cannot change GPUs (${held}), so that wait may be long, and the cell fails again if a neighbour already waits for yours. After a restart of the kernel, which loses your variables, it waits for any GPU with more room.`;
+        ? `${stuck} Run the cell again unchanged, and it waits for more memory.`
+        : `${stuck} Your notebook cannot give way either (${held}). Delete that, or restart the kernel, which loses your variables. Then run the cell again, and it waits for any GPU with more room.`;
     }
     return wasShared || held === ''
       ? 'Run it again unchanged, and it gets a turn with all the memory that can be freed.'

@@ -73,6 +73,8 @@ export class QuotaEnforcer {
   readonly #shared = new Set<string>();
   /** kernels that hold GPUs, by session */
   readonly #held = new Map<number, { user: string; gpuMillis: number; since: number }>();
+  /** the sessions whose running cell stands still in an allocation, which is not charged */
+  readonly #awaitingRoom = new Set<number>();
 
   constructor(options: QuotaEnforcerOptions) {
     this.#options = options;
@@ -95,9 +97,18 @@ export class QuotaEnforcer {
     for (const effect of effects)
       if (effect.kind === 'execute' || effect.kind === 'resume-execution')
         this.#updateUsage(effect.session);
+      else if (effect.kind === 'reply') this.setAwaitingRoom(effect.session, false);
     for (const [session, { gpuMillis }] of this.#held)
       if (gpuMillis !== this.#gpuMillisOf(session)) this.#updateUsage(session);
   };
+
+  /** Takes a host's report on whether a running cell waits for neighbours to free GPU memory. */
+  setAwaitingRoom(session: number, awaits: boolean): void {
+    if (awaits === this.#awaitingRoom.has(session)) return;
+    if (awaits) this.#awaitingRoom.add(session);
+    else this.#awaitingRoom.delete(session);
+    this.#updateUsage(session);
+  }
 
   /**
    * The thousandths of a GPU that a kernel holds: those of its running cell, plus those that its
@@ -107,6 +118,7 @@ export class QuotaEnforcer {
     const { state } = this.#options.loop.core;
     const allocated = state.sessions[session];
     if (allocated === undefined) return 0;
+    if (this.#awaitingRoom.has(session)) return 0;
     const ofCell = this.#cellGpuMillis(session);
     if (!state.sharesGpus) return ofCell + 1000 * countOwnStuckGpus(state, allocated);
     const cell = state.executions.slots[allocated.active];

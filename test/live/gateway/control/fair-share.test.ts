@@ -77,6 +77,19 @@ test('a suspended cell shows its wait, resumes later, and uses no GPU-hours mean
   assert.is(Math.round(kit.controlPlane.quotas.history().sinceStart.get('ann')!), 162);
 });
 
+test('a cell uses no GPU-hours while its allocation waits for neighbours', async () => {
+  kit = startKit(OPTIONS);
+  const { client, run } = await notebook('long');
+  client.run(`${ALL}hang`, PERSON);
+  await until(() => run() !== undefined, 'it runs');
+  for (const awaitsRoom of [false, true, false]) {
+    run()!.awaitsRoom = awaitsRoom;
+    await pause(100_000);
+  }
+  const gpuSeconds = kit.controlPlane.quotas.usageOf('ann').gpuHours.used * 3600;
+  assert.ok(Math.abs(gpuSeconds - 400) < 5, `${gpuSeconds}`);
+});
+
 test('a suspended cell can be interrupted without waiting for the time slice of another', async () => {
   const { long, quick, training, cell } = await suspended();
   await kit.controlPlane.kernels.interrupt(long.id);

@@ -50,6 +50,7 @@ export interface FakeRun {
   suspendedMs?: number;
   /** set while an allocation waits for its turn */
   awaitedMb?: number | undefined;
+  awaitsRoom?: boolean;
   /** how it ends once it is resumed */
   fails?: boolean;
   /** set for the cell of a job */
@@ -143,6 +144,7 @@ export function reportOf(kernel: string, group: FakeGroup, member: number): Kern
     ...(group.run?.start.executor === member && {
       suspendedMs: group.run.suspendedMs ?? 0,
       ...(group.run.start.claim && { hasClaim: true }),
+      ...(group.run.awaitsRoom && { awaitsRoom: true }),
       ...(group.run.awaitedMb && { awaitedMb: group.run.awaitedMb }),
     }),
   };
