@@ -104,8 +104,9 @@ export function learnFailedSize(state: SchedulerState, session: Session): Place 
 }
 
 /**
- * Call when a user interrupts a waiting cell. If it waited for the size at which the notebook failed
- * before its restart, the notebook may try again with less, as its user may now want a smaller model.
+ * Call when a user interrupts a waiting cell. If it waited for the size at which the notebook
+ * failed before its restart, the notebook may try again with less, as its user may now want a
+ * smaller model.
  */
 export function forgetFailedSize(session: Session, { wait }: Execution): void {
   if (wait?.reason !== 'memory' || wait.shortage.origin !== 'failed-size') return;
