@@ -26,7 +26,7 @@ import {
 
 /** Flags of every command that simulates a cluster. FLAG_OPTIONS maps them to options. */
 export const SIMULATION_FLAGS: FlagTable = {
-  hosts: integerOption('hosts', 1, 'most hosts at once'),
+  hosts: integerOption('hosts', 1, 'maximum number of hosts'),
   'gpus-per-host': integerOption('gpus-per-host', 0, 'GPUs of a host'),
   seed: integerOption('seed', 0, 'random seed'),
   fixed: booleanOption('all hosts are up from the start to the end'),
@@ -41,7 +41,7 @@ export const SIMULATION_FLAGS: FlagTable = {
   ),
   until: durationOption('until', 'stop the run at this time, such as 17.5h'),
   scenario: stringOption(
-    'paper: the defaults; cloud: 5 min to boot, 5 GB models; fixed (or lab): fixed hosts, 24 GB GPUs, 5 GB models',
+    'preset of options; paper: the defaults; cloud: 5 min to boot, 5 GB models; fixed (or lab): fixed hosts, 24 GB GPUs, 5 GB models',
     { choices: Object.keys(SCENARIOS) },
   ),
   'gpu-gb': numberOption('gpu-gb', 1, 'memory of each GPU, in GB, for policies that share GPUs'),

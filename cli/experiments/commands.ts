@@ -32,15 +32,19 @@ const EXPERIMENT: FlagTable = {
   file: {
     type: 'string',
     describe:
-      'experiment file (JSON), or sharing, map, scenarios, paper, frontier, models, sensitivity, scale, faults',
+      'JSON file, or a built-in experiment: sharing, map, scenarios, paper, frontier, models, sensitivity, scale, faults',
     demandOption: true,
   },
 };
 
 /** Flags of the built-in experiments. */
 const STUDY: FlagTable = {
-  trace: stringOption('workload of a built-in experiment, except scale (default: a synthetic one)'),
-  seeds: boundedIntegerOption('seeds', [1, MAX_SEEDS], 'seeds of a built-in experiment'),
+  trace: stringOption('trace for a built-in experiment other than `scale` (default: synthetic)'),
+  seeds: boundedIntegerOption(
+    'seeds',
+    [1, MAX_SEEDS],
+    'number of random seeds for a built-in experiment',
+  ),
   scenario: stringOption('scenario of the experiment frontier (default paper)', {
     choices: ['paper', 'cloud'],
   }),
@@ -50,7 +54,7 @@ const STUDY: FlagTable = {
 const SERVER: FlagTable = {
   server: booleanOption('simulate people on one server, against plain sharing and culling'),
   profile: stringOption(
-    'how they work: class-lesson (default); or lab or class, each also with -run-all or -mixed',
+    'workload for --server: class-lesson (default), lab or class; the last two may end in -run-all or -mixed',
   ),
   users: boundedIntegerOption(
     'users',
@@ -106,9 +110,9 @@ export function addExperimentCommands(program: CommandParser): void {
         'worker processes at once; 0: all runs in this one (default: one for each core, as memory allows)',
       ),
       out: stringOption('folder of results: CSV files, report.html and a folder for each run'),
-      replace: booleanOption('overwrite earlier results in that folder'),
+      replace: booleanOption('overwrite earlier results in the --out folder'),
       events: booleanOption('write events.csv too'),
-      brief: booleanOption('print only the main measures and one finding'),
+      brief: booleanOption('print only the main measures and one conclusion'),
       ...NAMES,
       ...TRACE_SAMPLING_FLAGS,
       ...TRACE_FLAGS,

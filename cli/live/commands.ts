@@ -97,7 +97,7 @@ function addServing(program: CommandParser, load: PolicyLoader): void {
   addCommand(
     program,
     'up',
-    "serve notebooks with this machine's GPUs, or with simulated ones if it has none or plays several hosts",
+    "serve notebooks with this machine's GPUs, or with simulated ones if it has none or simulates several hosts",
     UP_FLAGS,
     async (given) => (await import('./serve/up-actions.ts')).serveGatewayAndHosts(given, load),
   );
@@ -131,10 +131,10 @@ function addServing(program: CommandParser, load: PolicyLoader): void {
       data: DATA,
       config: SITE_FILE_FLAG,
       hosts: stringOption(
-        'ids of hosts, separated by commas (without: the shared keys agents.keys only)',
+        'ids of hosts, separated by commas (default: one key file for all, agents.keys)',
       ),
       out: stringOption('folder for the files ID.keys (default DATA/keys/hosts)'),
-      renew: booleanOption('make new keys for these hosts, and revoke their old ones'),
+      renew: booleanOption('make new keys for --hosts, and revoke their old ones'),
       secret: stringOption(
         'when run in a pod: name of a Kubernetes secret to create, with the shared keys and a first token',
       ),
@@ -303,7 +303,7 @@ function addChanging(program: CommandParser): void {
       admin: booleanOption(
         "make an administrator's token, which may see and change other users' work",
       ),
-      days: integerOption('days', 1, 'how long it is valid (default: option tokenDays, 90)'),
+      days: integerOption('days', 1, 'lifetime of the token (default: option tokenDays, 90)'),
     };
     addCommand(group, 'add <name>', 'make a token and print it', options, change('addToken'), name);
     addCommand(group, 'list', 'list tokens', {}, change('listTokens'));
@@ -342,7 +342,7 @@ function addChanging(program: CommandParser): void {
 }
 
 function addFaultGroup(program: CommandParser): void {
-  const lasting = durationOption('for', 'how long, such as 5s', { default: '10s' });
+  const lasting = durationOption('for', 'duration of the fault, such as 5s', { default: '10s' });
   const host: FlagTable = {
     host: { type: 'string', describe: 'id of the host', demandOption: true },
   };
@@ -358,7 +358,7 @@ function addFaultGroup(program: CommandParser): void {
     fault(
       'yield-next <kernel>',
       "make a kernel's replicas refuse its next cell",
-      { times: integerOption('times', 1, 'how many times', { default: '1' }) },
+      { times: integerOption('times', 1, 'number of refusals', { default: '1' }) },
       KERNEL,
     );
     fault(
@@ -376,7 +376,10 @@ function addFaultGroup(program: CommandParser): void {
     fault(
       'slow-host <host>',
       "delay a host's messages",
-      { delay: durationOption('delay', 'by how much', { default: '200ms' }), for: lasting },
+      {
+        delay: durationOption('delay', 'delay of each message', { default: '200ms' }),
+        for: lasting,
+      },
       host,
     );
     fault('disk-full <host>', 'simulate a full disk on a host', { for: lasting }, host);
@@ -406,10 +409,8 @@ function addKernelspecGroup(program: CommandParser): void {
         'install the kernelspec through which your own Jupyter, nbclient or papermill runs kernels on NotebookOS',
         {
           name,
-          spec: stringOption(
-            "kernelspec of the gateway that it starts (default: the gateway's own)",
-          ),
-          prefix: stringOption('install below PREFIX/share/jupyter (default: of this user)'),
+          spec: stringOption("the gateway's kernelspec to start (default: the gateway's default)"),
+          prefix: stringOption('install below PREFIX/share/jupyter (default: for this user)'),
         },
         run('installKernelspec'),
       );
@@ -442,7 +443,7 @@ function addExtensionGroup(program: CommandParser): void {
       'install',
       "install NotebookOS's JupyterLab extension; run this on the machine where Jupyter runs",
       {
-        prefix: stringOption('install into the Python environment PREFIX (default: of this user)'),
+        prefix: stringOption('install into the Python environment PREFIX (default: for this user)'),
       },
       async (given) => (await actions()).installExtension(given),
     );

@@ -37,7 +37,7 @@ export function addSimulationCommands(program: CommandParser): void {
       ...SIMULATION_FLAGS,
       check: booleanOption('check the scheduler invariants after every step'),
       out: stringOption('output folder for the run, with a CSV for each report'),
-      replace: booleanOption('overwrite a finished run in that folder'),
+      replace: booleanOption('overwrite a finished run in the --out folder'),
       events: booleanOption('write events.csv too'),
       ...TRACE_SAMPLING_FLAGS,
       ...TRACE_FLAGS,
@@ -141,7 +141,7 @@ const SITE_FLAGS = {
     "a cluster's log or a folder of notebooks; writes a one-page report on the servers that this workload needs",
   ),
   out: stringOption('with --trace: folder for report.html and plan.json'),
-  replace: booleanOption('overwrite an earlier report in that folder'),
+  replace: booleanOption('overwrite an earlier report in the --out folder'),
   ...TRACE_FLAGS,
 };
 

@@ -13,7 +13,7 @@ import { TRACE_FLAGS, TRACE_PATH_ARGUMENT, TRACE_SAMPLING_FLAGS } from './flags.
 
 const OUT: FlagTable = {
   out: stringOption('output folder for the trace', { demandOption: true }),
-  replace: booleanOption('overwrite a trace folder of that name'),
+  replace: booleanOption('overwrite a trace in the --out folder'),
 };
 
 /** Flags for the cluster that a trace's load is compared with. */
@@ -23,7 +23,7 @@ const CLUSTER: FlagTable = {
     1,
     "number of hosts in the cluster that the trace's load is compared with",
   ),
-  'gpus-per-host': integerOption('gpus-per-host', 1, 'GPUs per host in that cluster; default 8'),
+  'gpus-per-host': integerOption('gpus-per-host', 1, 'GPUs per host in the cluster; default 8'),
 };
 
 /** The flags of `simulate` that affect whether a trace fits the cluster. */
@@ -90,12 +90,16 @@ export function addTraceCommands(program: CommandParser): void {
             { default: 'adobe-15s' },
           ),
           sessions: integerOption('sessions', 1, 'sessions', { default: '50' }),
-          users: integerOption('users', 1, 'people of a lab or class (default: --sessions)'),
+          users: integerOption(
+            'users',
+            1,
+            'number of users in a lab or class (default: --sessions)',
+          ),
           hours: numberOption('hours', 0, 'length of the trace; whole days for lab and class', {
             default: '17.5',
           }),
-          cells: integerOption('cells', 1, 'total number of cells (traces of 720 h and more)'),
-          peak: numberOption('peak', 0, 'most GPUs reserved at one moment (traces below 720 h)'),
+          cells: integerOption('cells', 1, 'total number of cells, if --hours is 720 or more'),
+          peak: numberOption('peak', 0, 'most GPUs reserved at once, if --hours is below 720'),
           'gap-factor': numberOption(
             'gap-factor',
             0,

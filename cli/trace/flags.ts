@@ -36,8 +36,8 @@ export const TRACE_FLAGS: FlagTable = {
 };
 
 function flagOf(option: ImportOption): FlagTable[string] {
-  const of = option.of === undefined ? '' : ` (${option.of})`;
-  const unit = option.unit === undefined || option.unit === 'ms' ? '' : `, ${option.unit}`;
+  const of = option.of === undefined ? '' : ` (for ${option.of})`;
+  const unit = option.unit === undefined || option.unit === 'ms' ? '' : `, in ${option.unit}`;
   const describe = `${option.meaning}${unit}${of}`;
   switch (option.type) {
     case 'boolean':

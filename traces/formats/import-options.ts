@@ -61,7 +61,8 @@ export const IMPORT_OPTIONS = {
     type: 'text',
     default: '',
     of: 'any table of jobs',
-    meaning: 'what its columns hold, such as submit=submit_time,duration=runtime:s,gpus=gpu_num',
+    meaning:
+      'which column holds each field, such as submit=submit_time,duration=runtime:s,gpus=gpu_num',
   },
   sessions: {
     flag: 'sessions',
@@ -69,7 +70,7 @@ export const IMPORT_OPTIONS = {
     default: 'auto',
     choices: ['auto', 'jobs', 'users', 'gaps'],
     of: 'tables of jobs',
-    meaning: 'what becomes a session: each job, all of a user, or those that follow each other',
+    meaning: "make a session of each job, of all of a user's jobs, or of jobs in close succession",
   },
   partitions: {
     flag: 'partitions',
@@ -94,7 +95,7 @@ export const IMPORT_OPTIONS = {
     default: 'error',
     choices: ['error', 'drop'],
     meaning:
-      'drop goes on without rows that cannot be read and work that cannot be imported, and counts both',
+      'whether unreadable rows and work that cannot be imported stop the import, or are dropped',
   },
   timeUnit: {
     flag: 'time-unit',
@@ -133,7 +134,7 @@ export const IMPORT_OPTIONS = {
     min: 1,
     max: 1_000,
     of: 'jupyterhub without --gpu-metrics',
-    meaning: 'GPUs of each server',
+    meaning: "number of GPUs of each user's Jupyter server",
   },
   busyShare: {
     flag: 'busy-share',
@@ -180,8 +181,7 @@ export const IMPORT_OPTIONS = {
     default: 0,
     min: 0,
     max: 1e6,
-    meaning:
-      'cut sessions where they are idle for longer than this; 0 never cuts, except notebooks at 8 h',
+    meaning: 'split a session at pauses longer than this (0: never, or 8 h for notebook files)',
   },
   splitOnGpuChange: {
     flag: 'split-on-gpu-change',
@@ -204,7 +204,7 @@ export const IMPORT_OPTIONS = {
     min: 0,
     max: 0x7fffffff,
     of: 'times in minutes, template, jupyterhub',
-    meaning: 'seed of the offset inside the minute that each session gets, and of --sample',
+    meaning: 'random seed for --sample, and for the seconds added to times given in whole minutes',
   },
   oversize: {
     flag: 'oversize',
@@ -229,7 +229,7 @@ export const IMPORT_OPTIONS = {
     min: 0,
     max: 86_400,
     of: 'raw',
-    meaning: 'time between samples; 0 takes the most common step of the file',
+    meaning: "time between samples (0: the file's most common step)",
   },
   rawThresholdPct: {
     flag: 'raw-threshold',
@@ -239,7 +239,7 @@ export const IMPORT_OPTIONS = {
     min: 0,
     max: 100,
     of: 'raw, --gpu-metrics',
-    meaning: 'a GPU above this utilisation is running a cell',
+    meaning: 'utilisation above which a GPU counts as running a cell',
   },
   rawBridgeSamples: {
     flag: 'raw-bridge',
@@ -259,7 +259,7 @@ export const IMPORT_OPTIONS = {
     min: 1,
     max: 100_000,
     of: 'raw',
-    meaning: 'missing GPU samples that end a session, together with --raw-cpu-missing',
+    meaning: 'gap in the GPU data that ends a session, if --raw-cpu-missing is reached too',
   },
   rawCpuMissing: {
     flag: 'raw-cpu-missing',
@@ -269,14 +269,14 @@ export const IMPORT_OPTIONS = {
     min: 1,
     max: 100_000,
     of: 'raw',
-    meaning: 'missing CPU samples that end a session, together with --raw-gpu-missing',
+    meaning: 'gap in the CPU data that ends a session, if --raw-gpu-missing is reached too',
   },
   nodes: {
     flag: 'nodes',
     type: 'text',
     default: '',
     of: 'openb',
-    meaning: 'path of the node list of the cluster: becomes the host types of the run',
+    meaning: "file that lists the cluster's nodes, which become the simulated host types",
   },
 } as const satisfies Record<string, ImportOption>;
 

@@ -53,7 +53,7 @@ export function addExecCommands(program: CommandParser): void {
     program,
     'shutdown <notebook>',
     "stop a notebook's kernel and its cells; its variables are kept as those of a closed notebook",
-    { delete: booleanOption('delete its variables for good, to free their disk space') },
+    { delete: booleanOption('delete the variables for good, to free their disk space') },
     async (given) => (await import('./shutdown-action.ts')).runShutdownCommand(given),
     NOTEBOOK,
   );

@@ -17,7 +17,7 @@ export function addInstallCommands(program: CommandParser): void {
     {
       url: stringOption('where users find the server (default https://HOSTNAME:8443)'),
       'tls-cert': stringOption('PEM file of the certificate (default: a self-signed one)'),
-      'tls-key': stringOption('PEM file of its key'),
+      'tls-key': stringOption("PEM file of the certificate's key"),
       workspace: stringOption("directory that holds the users' homes (default /home)"),
       data: stringOption('directory for saved variables, tokens and logs (default /var/lib/nbos)'),
       python: stringOption(
@@ -38,7 +38,7 @@ export function addInstallCommands(program: CommandParser): void {
         'most hosts that the site may have (default: no limit, or 1 if it was installed before 0.6.0)',
       ),
       join: stringOption(
-        "join the site whose invitation is on stdin or in NBOS_INVITATION; may name this host's id",
+        "join the site whose invitation is on stdin or in NBOS_INVITATION; a value sets this host's id",
         { requiresArg: false },
       ),
       ...DRY_RUN,

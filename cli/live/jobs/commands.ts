@@ -16,14 +16,14 @@ export const JOB_FLAGS: FlagTable = {
     0,
     'GPUs of one host, or a share of one GPU (default: as for a notebook)',
   ),
-  'gpu-type': stringOption('type or least size of those GPUs, such as A100, 40GB or "A100 80GB"'),
+  'gpu-type': stringOption('type or least size of the GPUs, such as A100, 40GB or "A100 80GB"'),
   cpus: numberOption(
     'cpus',
     0.1,
     "cores to request (default: 1, or half of its GPUs' share of the host)",
   ),
   memory: stringOption(
-    'memory to request, such as 500M or 16G (default: half of its share of the host)',
+    "memory to request, such as 500M or 16G (default: half of the job's share of the host)",
   ),
   time: durationOption('time', 'end the job after this run time, such as 90min or 8h'),
   name: stringOption('a name for nbos jobs and nbos cancel, which the jobs of a sweep can share'),
@@ -97,7 +97,7 @@ export function addJobCommands(program: CommandParser): void {
   addCommand(
     program,
     'release [jobs..]',
-    'let jobs run that are held after a restore from a backup',
+    'let jobs start that were put on hold when a backup was restored',
     SELECTION,
     async (given) => (await import('./actions.ts')).releaseJobs(given),
     SELECTED,

@@ -29,6 +29,6 @@ export function addLaptopCommands(program: CommandParser): void {
     'copy a file or folder to or from the server, whose paths are written as server:ann/data',
     {},
     async (given) => (await import('./copy.ts')).runCopyCommand(given),
-    { from: needed('what to copy'), to: needed('its new path, or a folder to put it in') },
+    { from: needed('what to copy'), to: needed('path of the copy, or a folder to put it in') },
   );
 }

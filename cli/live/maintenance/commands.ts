@@ -45,7 +45,7 @@ export function addMaintenanceCommands(program: CommandParser): void {
   addCommand(
     program,
     'gc',
-    'collect garbage: stray kernels in the store, old logs, data that a restore replaced',
+    'delete orphaned kernels in the store, old logs, and data that nbos restore moved aside',
     {
       data: SERVED,
       config: SITE_FILE_FLAG,
@@ -124,7 +124,7 @@ function addUserCommands(program: CommandParser): void {
   addCommand(
     program,
     'quota <name>',
-    "set a user's quotas (0: unlimited; default: the general limit)",
+    "set a user's quotas; the value 0 means unlimited, and `default` the site's limit",
     {
       ...Object.fromEntries(
         Object.values(QUOTA_DEFINITIONS).map((each) => [

@@ -42,7 +42,7 @@ export function addPeopleCommands(users: CommandParser): CommandParser {
   addCommand(
     users,
     'renew [names..]',
-    'extend the sign-in links that these users have',
+    "extend the validity of the named users' sign-in links",
     { ...FROM, ...DAYS },
     action('renewSignInLinks'),
     NAMES,
@@ -50,7 +50,7 @@ export function addPeopleCommands(users: CommandParser): CommandParser {
   return addCommand(
     users,
     'remove [names..]',
-    "end these users' tokens, logins, secrets, jobs, kernels and variables; their files stay",
+    "end the named users' tokens, logins, secrets, jobs, kernels and variables; their files stay",
     {
       ...FROM,
       'keep-variables': booleanOption(

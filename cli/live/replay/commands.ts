@@ -15,7 +15,7 @@ export function addReplayCommand(program: CommandParser, writeRun: ReplayResults
   addCommand(
     program,
     'replay [change] [name]',
-    'drive a running system with a trace, as its users would; or change such a workload',
+    "submit a trace's cells to a running system, or control a replay in progress",
     {
       trace: stringOption('file or folder of the trace'),
       gateway: stringOption('URL of the gateway (default: as for every command)'),
@@ -29,7 +29,7 @@ export function addReplayCommand(program: CommandParser, writeRun: ReplayResults
       limit: durationOption('limit', 'stop after this much real time'),
       as: stringOption('name of the workload (default: the last part of --out)'),
       out: stringOption('output folder for the run'),
-      replace: booleanOption('overwrite a finished run in that folder'),
+      replace: booleanOption('overwrite a finished run in the --out folder'),
       compare: booleanOption(
         'at the end, compare the run with the simulator, as nbos fidelity does',
       ),
@@ -44,7 +44,7 @@ export function addReplayCommand(program: CommandParser, writeRun: ReplayResults
       change: {
         type: 'string',
         choices: ['list', 'pause', 'resume', 'speed', 'stop', 'delete'],
-        describe: 'what to do with a workload (speed: see --speed)',
+        describe: 'what to do with an existing replay',
       },
       name: { type: 'string', describe: 'name of the workload' },
     },

@@ -85,13 +85,13 @@ export function commandsPage(): string {
   };
   const groups = Object.entries(SHARED).flatMap(([name, flags]) => [
     `## ${name} flags`,
-    listOf(Object.entries(flags).map(flagRow), `as in the ${groupLink(name)} flags`),
+    listOf(Object.entries(flags).map(flagRow), `described under ${groupLink(name)}`),
   ]);
   // Of the commands that share an argument, the one with the most flags explains it.
   const lists = new Map(
     commands
       .toSorted((a, b) => Object.keys(b.flags).length - Object.keys(a.flags).length)
-      .map((each) => [each, listOf(rowsOf(each), `as for ${commandLink(each)}`)]),
+      .map((each) => [each, listOf(rowsOf(each), `same as for ${commandLink(each)}`)]),
   );
   return page('Commands', [
     'Every command takes `--help` and the flags below. `nbos completion` prints a completion ' +
@@ -107,7 +107,7 @@ export function commandsPage(): string {
 function settingSources(): Source[] {
   const settings = settingRows();
   return ['', 'docker', 'gateway', 'agents'].map((section) => ({
-    reference: `as in the [site file](site-file.md)${section && `, under ${code(section)}`}`,
+    reference: `set the [site file](site-file.md)'s ${section && `${code(section)} `}settings of the same names`,
     rows: settings
       .filter(({ path }) => path.slice(0, -1).join('.') === section)
       .map(({ path, meaning }) => [
@@ -143,7 +143,7 @@ function groupsOf({ flags }: Declared): [string, FlagTable][] {
 }
 
 function groupLink(name: string): string {
-  return `[${name.toLowerCase()}](#${name.toLowerCase()}-flags)`;
+  return `[${name} flags](#${name.toLowerCase()}-flags)`;
 }
 
 function commandLink({ usage }: Declared): string {
@@ -154,8 +154,7 @@ function commandLink({ usage }: Declared): string {
 function summaryOf(command: Declared): string {
   const links = groupsOf(command).map(([name]) => groupLink(name));
   const list = new Intl.ListFormat('en-GB');
-  const more =
-    links.length === 0 ? '' : ` This command also takes the ${list.format(links)} flags.`;
+  const more = links.length === 0 ? '' : ` More flags are listed under ${list.format(links)}.`;
   return `${command.summary[0]!.toUpperCase()}${command.summary.slice(1)}.${more}`;
 }
 

@@ -88,11 +88,10 @@ export function librariesPage(cases: readonly LibraryCase[]): string {
       ],
       rows,
     ),
-    'The tests also cover:',
     [
-      `* the [set-up calls](saving-rules.md#set-up-calls) of ${withCase(SET_UP_CALLS)};`,
-      `* objects that a \`with\` block has closed, in ${withCase(CLOSED_OBJECTS)};`,
-      `* ${namesOf(libraries.filter((each) => each.isIndirect))}, as the table's libraries use them.`,
+      `* The tests cover [calls that change settings](saving-rules.md#set-up-calls) in ${withCase(SET_UP_CALLS)}.`,
+      `* The tests cover objects that a \`with\` block has closed, in ${withCase(CLOSED_OBJECTS)}.`,
+      `* ${namesOf(libraries.filter((each) => each.isIndirect))} are tested only through other libraries that use them.`,
     ].join('\n'),
     '## Other libraries',
     'Objects of other libraries are saved too. An untested library [keeps a kernel from moving or hibernating]' +

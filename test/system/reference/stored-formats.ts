@@ -183,7 +183,7 @@ export function formatsPage(all: readonly Source[] = sources()): string {
   const described = Object.values(SECTIONS).flatMap((formats) => Object.keys(formats));
   assertAllDescribed('stored-formats.ts', described, [...versions.keys()]);
   return page('Stored formats', [
-    'This release writes the versions below. It reads what earlier releases wrote, and refuses ' +
+    'This release writes the versions below, reads what earlier releases wrote, and refuses ' +
       'newer versions. Each version links to the source that defines the format.',
     ...Object.entries(SECTIONS).flatMap(([heading, formats]) => [
       `## ${heading}`,
