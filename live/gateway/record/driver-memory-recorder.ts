@@ -6,6 +6,7 @@ import type { JournalRecorder } from './journal.ts';
 
 /** The pages show tenths of a GB, so a smaller change is not worth a line. */
 const MIN_CHANGE_MB = 50;
+const SAMPLE_MS = 500;
 
 interface DriverMemoryRecorderOptions extends PickDependencies<'loop' | 'table'> {
   hosts: Pick<HostRegistry, 'all'>;
@@ -17,6 +18,7 @@ export class DriverMemoryRecorder {
   readonly #options: DriverMemoryRecorderOptions;
   /** by host number: the readings of its last line */
   #written = new Map<number, readonly DriverGpuReading[]>();
+  #sampledAt = 0;
 
   constructor(options: DriverMemoryRecorderOptions) {
     this.#options = options;
@@ -25,6 +27,8 @@ export class DriverMemoryRecorder {
   /** Call several times a second. */
   tick(): void {
     const { loop, table, hosts, journal } = this.#options;
+    if (loop.now() - this.#sampledAt < SAMPLE_MS) return;
+    this.#sampledAt = loop.now();
     const written = new Map<number, readonly DriverGpuReading[]>();
     for (const { number, gpuReport } of hosts.all()) {
       const state = loop.core.state.hosts[number]?.state;

@@ -142,7 +142,7 @@ export class JournalRecorder {
     });
     this.#startBytes = this.#bytes;
     for (const named of [...this.#hosts.values(), ...this.#sessions.values()]) this.#line(named);
-    this.#beginHistory();
+    this.#attempt(() => this.#beginHistory());
     for (const line of this.#kernels.values()) this.#line(line);
   }
 
@@ -157,10 +157,14 @@ export class JournalRecorder {
     this.#line(writer.header(state.now, recorder.source(true)));
   }
 
-  /** An error here must not stop the scheduler. It ends the journal file, like a write error. */
   #record(work: (recorder: HistoryRecorder) => void): void {
+    this.#attempt(() => this.#history && work(this.#history.recorder));
+  }
+
+  /** An error in recording must not stop the scheduler. It ends the file, like a write error. */
+  #attempt(work: () => void): void {
     try {
-      if (this.#history !== undefined) work(this.#history.recorder);
+      work();
     } catch (error) {
       this.#options.log.error({ err: error }, 'the history cannot be recorded for now');
       this.#history = undefined;
