@@ -7,6 +7,7 @@ import { memoryByState } from '../../core/gpus/usage.ts';
 import { POLICIES } from '../../core/policies/index.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { CELL_STEPS } from '../../core/state/execution.ts';
+import { withAmpleHosts } from '../../sim/ample-cores-and-ram.ts';
 import { fitToCluster } from '../../sim/fit-to-cluster.ts';
 import { buildRunConfig } from '../../sim/policy-file.ts';
 import { simulateToFolder } from '../../sim/simulate.ts';
@@ -181,7 +182,8 @@ async function assertGpusAgree(
 /** Returns the number of cells that it has compared. */
 async function assertViewerAgrees(drawn: RandomRun, seed: number, name: string): Promise<number> {
   const { policy } = drawn;
-  const config = { ...drawn.config, untilMs: MAX_RUN_MS };
+  // A run stores the options with which it ran, and is repeated with those.
+  const config = withAmpleHosts({ ...drawn.config, untilMs: MAX_RUN_MS }, drawn.trace);
   const trace = fitToCluster(drawn.trace, policy, config, new ImportNoteList());
   const dice = new Dice(seed);
   const dir = mkdtempSync(join(SCRATCH, 'viewed-'));
@@ -234,7 +236,7 @@ for (const draw of [
 ])
   test(`the viewer's rows are those of the CSV files for ${draw.name}`, async () => {
     let cells = 0;
-    for (const seed of seedsWith(seedCount(8), []))
+    for (const seed of seedsWith(seedCount(8), [777_001]))
       cells += await assertViewerAgrees(draw(seed), seed, draw.name);
     assert.ok(cells > 0);
   });

@@ -198,7 +198,8 @@ class RecordedCluster {
     const steps = CELL_STEPS.map(() => 0);
     steps[CELL_STEP_INDEX.gateway] = past.steps[CELL_STEP_INDEX.gateway]!;
     const add = (at: number, change: Partial<CellProgress>, soFar = steps.slice()): void => {
-      const waits = withWaitPart(record.waits, record.cause, record.causeSince, at);
+      const { cause, causeSince, step } = record;
+      const waits = withWaitPart(record.waits, cause, causeSince, causeSince + (steps[step] ?? 0));
       const next = { ...record, ...NOT_WAITING, ...change, waits };
       record = next;
       changes.push({ at, apply: () => this.#writer.cell(at, session, cell, next, soFar) });

@@ -260,11 +260,12 @@ function waitCauseOf(
   if (cell.state === 'running') return onHost ?? '';
   if (cell.state === 'suspending' || cell.state === 'replying') return '';
   if (cell.started) return 'suspended';
-  if (state.sessions[cell.session]!.active !== cell.slot) return 'kernel-busy';
+  const { active, migrations } = state.sessions[cell.session]!;
+  if (active !== cell.slot) return 'kernel-busy';
   if (cell.state === 'quota-wait') return 'waited-for-quota';
   if (cell.step === CELL_STEP_INDEX.provisioning) return 'scaled-out';
   if (cell.state === 'container-wait')
-    return cell.step === CELL_STEP_INDEX.migration ? 'migrated' : 'cold-start';
+    return migrations.some(({ execution }) => execution === cell.slot) ? 'migrated' : 'cold-start';
   if (state.up.length === 0) return 'no-host';
   if (cell.state !== 'gpu-wait') return 'kernel-starting';
   if (isShortage(cell.reason)) return cell.reason;
