@@ -80,18 +80,17 @@ testWithPart(test, missing, 'an admin plays a workload, and changes and stops it
     await button('Start').dblclick();
     await page.getByText('runs 60 times as fast as the trace').waitFor();
     assert.is(await page.getByText('there is a workload').count(), 0);
-    await page.locator('.details input[type=range]').press('ArrowRight');
+    const slider = page.locator('.details input[type=range]');
+    await slider.press('ArrowRight');
     await page.getByText('runs 90 times as fast as the trace').waitFor();
-    await page.keyboard.press('End');
-    await page.getByText('runs 1000 times as fast as the trace').waitFor();
     await page
       .getByText(/^running on h1/)
       .first()
       .waitFor();
+    await page.getByText(/^[1-9]\d* of \d+ cells/).waitFor();
     await button('Pause').click();
     await page.getByText('paused', { exact: true }).waitFor();
 
-    // While it is paused: at this speed the workload may end before a second page has loaded.
     const { token } = await system.json<{ token: string }>('/nbos/tokens', {
       method: 'POST',
       body: JSON.stringify({ name: 'ann' }),
@@ -99,8 +98,10 @@ testWithPart(test, missing, 'an admin plays a workload, and changes and stops it
     assert.is(await (await opened(token)).getByText('Workloads').count(), 0);
 
     await page.reload();
+    // At a high speed, the workload could end before it is stopped.
+    await slider.press('Home');
     await button('Resume').click();
-    await page.getByText('runs 1000 times as fast as the trace').waitFor();
+    await page.getByText('runs 1 times as fast as the trace').waitFor();
     await button('Stop').click();
     await confirm(page, 'Stop');
     await page.getByText('stopped', { exact: true }).waitFor();
