@@ -36,7 +36,9 @@ function plan(folder: string): BenchResult {
   const jobs = drawJobs(96, 6_300, [1, 1, 2, 4]).map((job) => ({ ...job, runS: HALF_A_DAY_S }));
   writeFileSync(log, csvOfJobs(jobs));
   const flags = '--time-unit s --hosts 2 --gpus-per-host 8 --quiet'.split(' ');
-  const { cpuSeconds: value } = commandCost(['plan', '--trace', log, ...flags]);
+  // On one core the plan starts no worker processes, whose CPU time would not be counted.
+  const launcher = ['taskset', '-c', '0'];
+  const { cpuSeconds: value } = commandCost(['plan', '--trace', log, ...flags], { launcher });
   return { name: 'nbos plan, 96 jobs of twelve hours', value, unit: 's', less: true, target: 10 };
 }
 
