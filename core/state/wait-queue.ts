@@ -121,7 +121,10 @@ export class WaitQueue {
     this.gpuMillis -= execution.need.gpuMillis;
   }
 
-  /** The head of the wait queue, or the first execution that competes for this partition's hosts. */
+  /**
+   * The execution at the head of the queue. With `partition`, only executions that may run on some
+   * of that partition's hosts count.
+   */
   first(partition?: string): Execution | undefined {
     let first: Execution | undefined;
     for (const group of this.classes.values()) {

@@ -86,7 +86,7 @@ test('in a crowded class, reserved whole GPUs do not pass from cell to cell as u
     }).advance(Infinity, Infinity);
     meanP99 += delays.sort((a, b) => a - b)[Math.floor(delays.length * 0.99)]! / seeds;
   }
-  // Over 60 seeds, the mean is 225 s with the rule and 255 s without it.
+  // Single seeds vary too much for a bound. The mean exceeds it if reservations change hands.
   assert.ok(meanP99 < 240_000, `${meanP99} ms`);
 });
 

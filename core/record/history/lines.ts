@@ -122,7 +122,10 @@ export interface NotebookRecord {
   readonly isAdopted: boolean;
   readonly need: Readonly<ResourceVector>;
   readonly gpuType: string;
-  /** what the scheduler knows of the kernel. A gateway's `kernel` line takes precedence. */
+  /**
+   * Whether the kernel is awake, starting or hibernated, as the scheduler sees it. If the journal
+   * also has the gateway's `kernel` line for this notebook, readers use that instead.
+   */
   readonly life: GatewayKernelFacts['life'];
   readonly isParked: boolean;
   readonly replicas: readonly (readonly [host: number, state: ReplicaState])[];

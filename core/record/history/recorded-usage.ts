@@ -20,7 +20,8 @@ export function recordedGpuUsage(history: HistoryReader, at: number): ClusterUsa
     }
   }
   const parked: ClusterUsage['parked'][number][] = [];
-  /** by host: the GPUs that are taken by leases that name none, which fill the host in order */
+  // Some policies lend a number of GPUs without choosing which. Such leases are drawn on a host's
+  // GPUs from the first one on, and this map has how far each host is filled.
   const filled = new Map<number, number>();
   for (const session of history.openSessions)
     for (const holding of history.notebooks.get(session)!.holds) {

@@ -149,7 +149,8 @@ export class JournalRecorder {
   #beginHistory(): void {
     const { state } = this.#options.core;
     if (this.#history === undefined) {
-      // What the recorder finds at its start goes into the `history` line.
+      // A new recorder first reports all existing hosts and notebooks. Those lines are dropped,
+      // because `#history` is still unset, and the header below contains the same facts.
       const writer = new HistoryLineWriter((line) => this.#history && this.#line(line));
       this.#history = { writer, recorder: new HistoryRecorder(state, writer) };
     }
