@@ -20,7 +20,7 @@ export const DELAY_REASONS = {
   restarted: 'the host that ran it was lost, so it ran again from its start',
   'out-of-memory': 'it ran out of memory on a shared GPU, and its user ran it again',
   'needed-gpus': 'it began without GPUs, and called CUDA',
-  'waited-for-memory': 'an allocation waited for GPU memory that other cells held',
+  'waited-for-memory': 'an allocation waited for GPU memory that other notebooks held',
   suspended: 'the policy stopped it for a while in favour of others',
   'rejected-queue-full': 'too many cells were waiting already',
   'rejected-kernel-queue-full': 'too many cells of the same notebook were waiting already',

@@ -63,6 +63,7 @@ export type SchedulerEvent =
   | GpuMemoryAwaited
   | CellInterrupted
   | CellAwaitingInput
+  | CellAwaitingRoom
   | UserShareChanged
   | EventBatchEnded
   | TimerFired;
@@ -629,6 +630,16 @@ export interface CellInterrupted {
 /** The session's cell begins or ceases to wait for its user, at a prompt or a breakpoint. */
 export interface CellAwaitingInput {
   kind: 'cell-prompted';
+  at: number;
+  session: number;
+  on: boolean;
+}
+/**
+ * An allocation of the session's running cell begins or ceases to wait while neighbours give way.
+ * The cell keeps its place on the GPU, so this changes only how its time is reported and charged.
+ */
+export interface CellAwaitingRoom {
+  kind: 'room-awaited';
   at: number;
   session: number;
   on: boolean;

@@ -10,6 +10,7 @@ import {
 } from './allocation/shared-gpu-reports.ts';
 import { buildWaitReport } from './allocation/wait-report.ts';
 import { adoptExecution, adoptReturnedReplica, adoptSession } from './cells/adopt-after-restart.ts';
+import { setAwaitingRoom } from './cells/awaiting-room.ts';
 import {
   handleExecutionFailed,
   handleExecutionReleased,
@@ -210,6 +211,7 @@ const HANDLERS: Handlers = {
   'resumption-refused': (state, event) => handleResumptionRefused(state, event),
   'cell-interrupted': (state, { session }) => prioritizeInterruptedCell(state, session),
   'memory-awaited': (state, event) => queueCellForMemory(state, event),
+  'room-awaited': (state, event) => setAwaitingRoom(state, event),
   'cell-prompted': (state, event) => setAwaitingInput(state, event),
   'user-shared': (state, event) => setUserShare(state, event),
   'batch-ended': () => undefined,

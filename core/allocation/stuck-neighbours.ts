@@ -40,6 +40,22 @@ function stuckNeighbours(state: SchedulerState, { host, gpu, proc }: Place): Tra
   );
 }
 
+/** The number of cells near the queue's front that wait for memory which the session keeps. */
+export function countCellsHeldUpBy(state: SchedulerState, { replicas }: Session): number {
+  let count = 0;
+  for (const { host: id, container } of replicas) {
+    const host = state.hosts[id];
+    const proc = host && processInContainer(host, container);
+    if (proc === undefined || !isOnGpu(proc) || !isStuck(state, host!, proc)) continue;
+    for (const { wait, session } of state.queue.front()) {
+      if (wait?.reason !== 'memory' || session === proc.session) continue;
+      const isHere = wait.shortage.host === id && proc.cards.includes(wait.shortage.gpu);
+      if (isHere && (wait.cause === 'stuck' || wait.cause === 'stuck-growing')) count++;
+    }
+  }
+  return count;
+}
+
 /** The GPU's usable memory, minus what stuck neighbours keep after emptying their caches. */
 export function freeableMb(state: SchedulerState, place: Place): number {
   const { memoryMb, outsideMb } = place.host.gpus[place.gpu]!;

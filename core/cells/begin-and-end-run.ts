@@ -9,6 +9,7 @@ import {
   type Execution,
   enterStep,
   hostAllocationsOf,
+  stoodStillMs,
   totalSuspendedMs,
 } from '../state/execution.ts';
 import { processInContainer } from '../state/gpu.ts';
@@ -188,7 +189,7 @@ export function discardRun(state: SchedulerState, execution: Execution): void {
  * the cell stood still as a suspension.
  */
 export function cutOffRun(state: SchedulerState, execution: Execution): void {
-  const stoodMs = totalSuspendedMs(execution, state.now);
+  const stoodMs = stoodStillMs(execution, state.now);
   discardRun(state, execution);
   execution.steps[CELL_STEP_INDEX.lost]! -= stoodMs;
   execution.steps[CELL_STEP_INDEX.suspended]! += stoodMs;

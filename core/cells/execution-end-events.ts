@@ -15,7 +15,7 @@ import { recordCudaStarted, recordLastExecutorRestart } from '../gpus/process-tr
 import { stopContainer, stopOtherGangContainers } from '../hosts/containers.ts';
 import { notifyPolicyOfOutcome } from '../policy-calls/policy-hooks.ts';
 import { markCellDirty } from '../state/dirty-marks.ts';
-import { CELL_STEP_INDEX, type Execution, totalSuspendedMs } from '../state/execution.ts';
+import { CELL_STEP_INDEX, type Execution, stoodStillMs } from '../state/execution.ts';
 import { gpuUseOf } from '../state/session.ts';
 import { emitFact, type SchedulerState } from '../state/state.ts';
 import { cutOffRun, discardRun, endRun, releaseRunContainers } from './begin-and-end-run.ts';
@@ -62,7 +62,7 @@ export function handleExecutionReleased(state: SchedulerState, event: ExecutionR
   const session = state.sessions[execution.session]!;
   chargeRun(execution, event);
   if (execution.turn !== undefined) {
-    const stoodMs = Math.min(event.runMs, totalSuspendedMs(execution, state.now));
+    const stoodMs = Math.min(event.runMs, stoodStillMs(execution, state.now));
     execution.steps[CELL_STEP_INDEX.run]! -= stoodMs;
     execution.steps[CELL_STEP_INDEX.suspended]! += stoodMs;
   }

@@ -1,5 +1,5 @@
 import { gpuSizesOf } from '../config/config.ts';
-import { type Execution, hostAllocationsOf } from '../state/execution.ts';
+import { activeRunMs, type Execution, hostAllocationsOf, waitBeganAt } from '../state/execution.ts';
 import {
   deviceIdsInBits,
   hasCudaStarted,
@@ -263,9 +263,12 @@ export function holderOf(
     memoryMb: proc === undefined ? 0 : Math.ceil(proc.keptMb / Math.max(1, proc.cards.length)),
     ...(proc?.state === 'stuck' && !cell?.turn?.isLoading && { isStuck: true as const }),
   };
-  if (isWaiting(state, id)) return { ...holder, state: 'waiting', forMs: at - cell!.waitingSince };
+  if (isWaiting(state, id)) return { ...holder, state: 'waiting', forMs: at - waitBeganAt(cell!) };
   const isElsewhere = proc !== undefined && cell?.container !== proc.container;
   if (cell !== undefined && cell.host !== -1 && cell.need.gpuMillis > 0 && !isElsewhere) {
+    const sinceRunMs = cell.turn?.room?.sinceRunMs;
+    if (sinceRunMs !== undefined)
+      return { ...holder, state: 'waiting', forMs: activeRunMs({ now: at }, cell) - sinceRunMs };
     const hasBegun = cell.ticket !== 0;
     return { ...holder, state: 'running', forMs: hasBegun ? at - cell.executedAt : 0 };
   }
@@ -301,7 +304,7 @@ export function waiterOf(
     memoryMb: proc !== undefined && isOnGpu(proc) ? neededMb - keptMb : neededMb,
     // The plan also has the safety margin, and the memory with which CUDA starts.
     neededMb: Math.max(neededMb, cell.wait?.reason === 'memory' ? cell.wait.shortage.needMb : 0),
-    forMs: at - cell.waitingSince,
+    forMs: at - waitBeganAt(cell),
     ...(proc?.state === 'parked' && { isParked: true as const }),
   };
 }

@@ -78,7 +78,8 @@ const STEP_MEANINGS: Record<DelayStep | RunStep, string> = {
   device_load: 'starting the device and loading the model onto it',
   lost: 'run time and preparation lost to a fault or an out-of-memory error',
   run: 'user code, without time in suspension',
-  suspended: 'from suspension by the policy until user code went on',
+  suspended:
+    'from suspension by the policy until user code went on, and waits of its allocations for GPU memory',
   device_unload: 'moving the model off the device',
   state_commit: 'replicating or storing state before the reply',
   reply: 'reply hop to the client',

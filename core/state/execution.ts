@@ -348,6 +348,32 @@ export function activeRunMs({ now }: { readonly now: number }, execution: Execut
   return now - execution.executedAt - totalSuspendedMs(execution, now);
 }
 
+export function isAwaitingRoom({ turn }: Readonly<Execution>): boolean {
+  return turn?.room?.sinceRunMs !== undefined;
+}
+
+/** How long the allocations of the cell's current run have waited while the cell was not paused. */
+export function roomWaitMs(cell: Execution, now: number): number {
+  const { earlierMs = 0, sinceRunMs } = cell.turn?.room ?? {};
+  return earlierMs + (sinceRunMs === undefined ? 0 : activeRunMs({ now }, cell) - sinceRunMs);
+}
+
+/** How long the code of the cell's current run has stood still: paused, or in an allocation. */
+export function stoodStillMs(cell: Execution, now: number): number {
+  return totalSuspendedMs(cell, now) + roomWaitMs(cell, now);
+}
+
+/**
+ * When a queued cell's wait began for its user. Unlike `waitingSince`, this includes the time
+ * before the cell had to leave the queue for a while, as when its kernel's process restarted.
+ */
+export function waitBeganAt(cell: Readonly<Execution>): number {
+  // `idleMs` is negative by the time that the cell spent behind its notebook's earlier cells.
+  return cell.suspensions > 0 || cell.steps[CELL_STEP_INDEX.lost]! > 0
+    ? cell.waitingSince
+    : cell.submittedAt - Math.min(0, cell.idleMs);
+}
+
 /** Whether the cell's request lets it share a GPU. Its process may still rule that out. */
 export function mayShareGpu({ sharing, need }: Execution): boolean {
   return sharing !== undefined && need.gpuMillis > 0 && need.gpuMillis <= 1000;

@@ -76,6 +76,11 @@ export interface FairShareState {
   awaitedMb?: number | undefined;
   /** set with `awaitedMb` if the process is loading its variables, and so cannot be parked yet */
   isLoading?: true | undefined;
+  /**
+   * Set once an allocation has waited for neighbours to give way: the length of the waits that have
+   * ended, and the cell's `activeRunMs` when the current one began.
+   */
+  room?: { readonly earlierMs: number; readonly sinceRunMs: number | undefined };
   /** total length of the cell's earlier suspensions */
   suspendedMs: number;
   /** total time spent moving the cell's GPU memory to host memory and back, for suspensions */

@@ -1,4 +1,9 @@
-import { type Execution, type ExecutionStage, gotGpusMidRun } from '../state/execution.ts';
+import {
+  type Execution,
+  type ExecutionStage,
+  gotGpusMidRun,
+  isAwaitingRoom,
+} from '../state/execution.ts';
 import { canKernelRunCell, type Session } from '../state/session.ts';
 import type { SchedulerState } from '../state/state.ts';
 import type { HostWaitCause } from './wait-causes.ts';
@@ -71,7 +76,7 @@ export interface SchedulerCellStatus {
   readonly number: number;
   readonly stage: ExecutionStage;
   readonly hasGpus: boolean;
-  /** why the cell's code stands still, from the request to suspend it until it has resumed */
+  /** why the cell's code stands still, in an allocation or from a request to suspend it on */
   readonly pause?: 'memory' | 'gpus' | 'other-work';
   /** set if no host is in service */
   readonly lacksHosts?: true;
@@ -137,7 +142,8 @@ export function isNotebookStalled({ is }: NotebookState): boolean {
 export function schedulerCellStatusOf(execution: Readonly<Execution>): SchedulerCellStatus {
   const { cell: number, state: stage, need, turn, reason } = execution;
   const cell = { number, stage, hasGpus: need.gpuMillis > 0 };
-  if (turn?.pause === undefined) return cell;
+  if (turn?.pause === undefined)
+    return isAwaitingRoom(execution) ? { ...cell, pause: 'memory' } : cell;
   // A cell keeps its reason for life, but only a suspension for other work passes this stage.
   if (stage === 'suspending') return { ...cell, pause: 'other-work' };
   if (turn.awaitedMb !== undefined || reason === 'waited-for-memory')

@@ -172,7 +172,9 @@ function hoursTitle(report: SiteCapacityReport): string {
 function tablesOf({ policies, variations, hosts }: SiteCapacityReport): ResultTable[] {
   const columns = ['servers', 'minutes per user and day', 'worst-off user', '99 % start within'];
   const missed = ({ hosts: max, usefulHosts }: ClusterSizing): string =>
-    usefulHosts === undefined ? `not met on ${max}` : `not met; no gain beyond ${usefulHosts}`;
+    usefulHosts === undefined
+      ? `not met on ${max}, the most tried`
+      : `not met; no gain beyond ${usefulHosts}`;
   const cells = (sizing: ClusterSizing): string[] => [
     labelOf(sizing),
     sizing.isMet ? String(sizing.hosts) : missed(sizing),

@@ -51,7 +51,7 @@ onPretend(test, 'small models run at once, and the status shows their memory', a
   const { stdout } = await lab.host.system.nbos(['status']);
   assert.match(
     stdout,
-    /^h1:0 +1.5 of 8.0 GB +admin .* 0.5 GB +running for .*\n.* 1.0 GB +idle for/m,
+    /^h1:0 +1.5 of 8.0 GB +admin .* 0.5 GB +running for .*\n.* 1.0 GB +idle, GPU last used/m,
   );
   const metrics = await (await lab.host.system.fetch('/metrics')).text();
   assert.match(metrics, `nbos_gpu_memory_bytes{host="h1",gpu="0",state="idle"} ${2 ** 30}`);

@@ -74,6 +74,7 @@ export function statusButtonSegments(status: NotebookStatus): string[] {
   const max = hours.left === null ? '' : ` of ${hoursText(hours.used + hours.left)}`;
   return [
     buttonText(status),
+    status.holdsUp ? `${status.holdsUp} waiting for you` : '',
     intervention
       ? capitalized(`${INTERVENTION_VERBS[intervention.action]} by ${intervention.by}`)
       : '',
@@ -94,6 +95,7 @@ export function statusDetailLines(status: NotebookStatus): string[] {
   const left = hours.left === null ? '' : `, ${hoursText(hours.left)} left`;
   return [
     stateSentence(status),
+    ...(status.holdsUp ? [holdsUpSentence(status.holdsUp)] : []),
     ...(status.intervention ? [status.intervention.text] : []),
     ...(status.keepsRunning ? ['Cells keep running when you leave.'] : []),
     ...(status.loss ? [status.loss] : []),
@@ -102,6 +104,11 @@ export function statusDetailLines(status: NotebookStatus): string[] {
     ...(status.crash ? crashSentences(status.crash) : savedSentences(status)),
     `Your GPU-hours in 7 days: ${hoursText(hours.used)} used${left}.`,
   ];
+}
+
+function holdsUpSentence(count: number): string {
+  const who = count === 1 ? 'Another notebook waits' : `${count} other notebooks wait`;
+  return `${who} for your GPU memory, which cannot be moved. Delete the value that pins this notebook, or restart its kernel.`;
 }
 
 function ramSentence({ mb, userMb, mostMb }: NonNullable<NotebookStatus['memory']>): string {

@@ -192,7 +192,7 @@ export interface CellProgress {
   readonly cause: WaitCause | '';
   /** the planner's rule that keeps the cell in the queue; '' if there is none to tell */
   readonly rule: PlannerWaitCause | '';
-  /** when the cell joined the queue for GPUs; -1 if it is not in it */
+  /** when the cell's wait began, if it is in the queue for GPUs; otherwise -1 */
   readonly queuedAt: number;
   /** for a queued cell: `neededMb`, `memoryMb` and `isParked` of `ClusterUsage.waiting` */
   readonly neededMb: number;

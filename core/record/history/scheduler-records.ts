@@ -5,7 +5,8 @@ import {
   type Execution,
   hasRunInProgress,
   hostAllocationsOf,
-  totalSuspendedMs,
+  stoodStillMs,
+  waitBeganAt,
 } from '../../state/execution.ts';
 import {
   deviceIdsInBits,
@@ -194,7 +195,7 @@ export function cellProgressOf(
   at: number,
 ): CellProgress {
   const isOpen = status === 'unfinished';
-  const pause = (isOpen && cell.turn?.pause && schedulerCellStatusOf(cell).pause) || '';
+  const pause = (isOpen && cell.turn && schedulerCellStatusOf(cell).pause) || '';
   const cause = isOpen ? waitCauseOf(state, cell, pause, onHost) : '';
   const isSameRun = before?.startedAt === startedAt;
   let { causeSince = -1, waits = NO_WAITS } = before ?? {};
@@ -222,7 +223,7 @@ export function cellProgressOf(
     step: isOpen ? growingStepOf(cell, cause) : -1,
     cause,
     rule: rule === 'no-gpus' ? '' : rule,
-    queuedAt: isQueued ? cell.waitingSince : -1,
+    queuedAt: isQueued ? waitBeganAt(cell) : -1,
     neededMb: waiter?.neededMb ?? 0,
     lackingMb: waiter?.memoryMb ?? 0,
     isParked: waiter?.isParked ?? false,
@@ -289,7 +290,7 @@ export function stepsSoFar(cell: Readonly<Execution>, record: CellProgress, at: 
   const steps = cell.steps.slice();
   if (hasRunInProgress(cell)) {
     // The scheduler learns only at the end of a run how much of it was preparation.
-    const stoodMs = totalSuspendedMs(cell, at);
+    const stoodMs = stoodStillMs(cell, at);
     const activeMs = at - cell.executedAt - stoodMs;
     const ongoingMs = isHostWaitCause(record.cause) ? at - record.causeSince : 0;
     const preparedMs = Math.min(activeMs, record.preparedMs + ongoingMs);

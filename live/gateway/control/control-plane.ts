@@ -445,7 +445,6 @@ export class ControlPlane {
             if (position.member === kernel.executor) this.#gpuReturns.align(kernel, position);
             if (position.member !== kernel.running?.executor) continue;
             this.#suspensions.align(kernel, position);
-            this.quotas.setAwaitingRoom(kernel.session, position.awaitsRoom === true);
           } else if (this.table.wasRemoved(position.kernel))
             this.lifecycle.discard(host.id, position.kernel, position.member, true);
           else if (this.recovery.isNews(position.kernel)) this.hosts.askReport(host);

@@ -6,6 +6,7 @@ import type { SchedulerEffect } from '../../../core/effects.ts';
 import { NbosError } from '../../../core/errors.ts';
 import type { SchedulerEvent } from '../../../core/events.ts';
 import { countOwnStuckGpus } from '../../../core/gpus/stuck-gpus.ts';
+import { isAwaitingRoom } from '../../../core/state/execution.ts';
 import { isShareable, processInContainer } from '../../../core/state/gpu.ts';
 import { decayFactor } from '../../../core/state/user-fair-share.ts';
 import type { QuotaChange, QuotaUsage, UserUsage } from '../../protocol/api/admin-types.ts';
@@ -73,8 +74,6 @@ export class QuotaEnforcer {
   readonly #shared = new Set<string>();
   /** kernels that hold GPUs, by session */
   readonly #held = new Map<number, { user: string; gpuMillis: number; since: number }>();
-  /** the sessions whose running cell stands still in an allocation, which is not charged */
-  readonly #awaitingRoom = new Set<number>();
 
   constructor(options: QuotaEnforcerOptions) {
     this.#options = options;
@@ -94,34 +93,31 @@ export class QuotaEnforcer {
     const { containers } = this.#options.loop.core.state;
     if (event.kind === 'cards-kept')
       this.#updateUsage(containers.get(event.container)?.session ?? -1);
+    else if (event.kind === 'room-awaited') this.#updateUsage(event.session);
     for (const effect of effects)
-      if (effect.kind === 'execute' || effect.kind === 'resume-execution')
+      if (
+        effect.kind === 'execute' ||
+        effect.kind === 'resume-execution' ||
+        effect.kind === 'reply'
+      )
         this.#updateUsage(effect.session);
-      else if (effect.kind === 'reply') this.setAwaitingRoom(effect.session, false);
     for (const [session, { gpuMillis }] of this.#held)
       if (gpuMillis !== this.#gpuMillisOf(session)) this.#updateUsage(session);
   };
 
-  /** Takes a host's report on whether a running cell waits for neighbours to free GPU memory. */
-  setAwaitingRoom(session: number, awaits: boolean): void {
-    if (awaits === this.#awaitingRoom.has(session)) return;
-    if (awaits) this.#awaitingRoom.add(session);
-    else this.#awaitingRoom.delete(session);
-    this.#updateUsage(session);
-  }
-
   /**
    * The thousandths of a GPU that a kernel holds: those of its running cell, plus those that its
-   * process keeps between cells. Of a shared GPU, only the kernel's part counts.
+   * process keeps between cells. Of a shared GPU, only the kernel's part counts. A cell that
+   * stands still in an allocation is not charged.
    */
   #gpuMillisOf(session: number): number {
     const { state } = this.#options.loop.core;
     const allocated = state.sessions[session];
     if (allocated === undefined) return 0;
-    if (this.#awaitingRoom.has(session)) return 0;
+    const cell = state.executions.slots[allocated.active];
+    if (cell !== undefined && isAwaitingRoom(cell)) return 0;
     const ofCell = this.#cellGpuMillis(session);
     if (!state.sharesGpus) return ofCell + 1000 * countOwnStuckGpus(state, allocated);
-    const cell = state.executions.slots[allocated.active];
     const isShared = cell?.claim && isShareable(state.hosts[cell.host]?.gpus[cell.sharedDevice]);
     if (ofCell > 0 && !isShared) return ofCell;
     return allocated.replicas.reduce((sum, { host: id, container }) => {

@@ -100,7 +100,7 @@ export function holderNameText({ state, kernel, name, pid }: NamedGpuHolder): st
   return name ? withoutVsCodeIds(name) : `kernel ${kernel.slice(0, 8)}`;
 }
 
-/** What the holder does, as in "idle for 6 min". */
+/** What the holder does, as in "running for 6 min". */
 export function holderActivityText({
   state,
   notebookState,
@@ -110,7 +110,10 @@ export function holderActivityText({
 }: NamedGpuHolder): string {
   if (state === 'outside') return 'outside NotebookOS';
   const word = STATE_LABELS[state];
-  const own = forMs === undefined ? `${word} between cells` : `${word} for ${roughTime(forMs)}`;
+  // A notebook that runs cells without a GPU has been idle for less time than its GPU memory.
+  const since = (time: string): string =>
+    state === 'idle' ? `${word}, GPU last used ${time} ago` : `${word} for ${time}`;
+  const own = forMs === undefined ? `${word} between cells` : since(roughTime(forMs));
   return [
     notebookState === undefined ? own : notebookStateText(notebookState),
     leasedShare && `has ${leasedShare === 1 ? 'the whole' : `${leasedShare} of the`} GPU`,

@@ -140,6 +140,8 @@ export interface NotebookStatus {
     /** other notebooks' cells may run on the GPU of the running cell */
     isShared?: true;
   };
+  /** the number of other notebooks that wait for GPU memory which this one cannot give up */
+  holdsUp?: number;
   /**
    * GPU memory in MB. While a cell holds whole GPUs, `mb` is in use out of a total of `ofMb`.
    * Otherwise `mb` is what the kernel process held after its last cell, and `parked` says whether

@@ -1,4 +1,5 @@
 import type { ParkExecution, ResumeExecution } from '../../../../core/effects.ts';
+import { isAwaitingRoom } from '../../../../core/state/execution.ts';
 import { deviceBitsOf } from '../../../../core/state/gpu.ts';
 import { cellOrJobNoun } from '../../../protocol/api/job-types.ts';
 import { buildDisplayNote, buildStreamNote } from '../../../protocol/jupyter/user-notes.ts';
@@ -76,6 +77,10 @@ export class SuspensionReconciler {
       this.#leaseLate(kernel, cell, lateGpus);
       return;
     }
+    // A wait for room while variables load is part of the cell's preparation.
+    const on = position?.awaitsRoom === true && !cell.isPreparing;
+    if (execution !== undefined && position !== undefined && on !== isAwaitingRoom(execution))
+      this.#options.loop.post({ kind: 'room-awaited', session: kernel.session, on });
     if (execution !== undefined) this.#options.suspensionNotices.update(kernel, cell, execution);
     if (this.#asked.has(cell)) return;
     const state = execution?.state;

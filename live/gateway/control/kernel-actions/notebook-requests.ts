@@ -1,5 +1,6 @@
 import { hash } from 'node:crypto';
 import { z } from 'zod';
+import { countCellsHeldUpBy } from '../../../../core/allocation/stuck-neighbours.ts';
 import { NbosError } from '../../../../core/errors.ts';
 import { countOwnStuckGpus } from '../../../../core/gpus/stuck-gpus.ts';
 import { processInContainer } from '../../../../core/state/gpu.ts';
@@ -236,6 +237,9 @@ export class NotebookRequestHandler {
     const mb = kernel.servingReplica()?.position?.memoryMb;
     const shutdownState = shutdownStateOf(kernel);
     const crash = kernel.cells.size === 0 && kernel.notices.crash;
+    const { state: scheduler } = this.#options.loop.core;
+    const session = scheduler.sessions[kernel.session];
+    const holdsUp = session === undefined ? 0 : countCellsHeldUpBy(scheduler, session);
     return {
       notebookState,
       state,
@@ -246,6 +250,7 @@ export class NotebookRequestHandler {
       ...(awaited === 'memory' && { waitsForMemory: true }),
       host: kernel.servingReplica()?.host ?? '',
       gpus: this.#gpus(kernel),
+      ...(holdsUp > 0 && { holdsUp }),
       gpuMemory: gpuMemoryOf(kernel),
       ...(mb !== undefined && { memory: { mb, userMb: memoryMb.used, mostMb: memoryMb.most } }),
       variables: variablesOf(kernel),

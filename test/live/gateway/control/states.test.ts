@@ -1,5 +1,6 @@
 import { createHash } from 'node:crypto';
 import * as assert from 'uvu/assert';
+import { enqueueForGpus, removeFromGpuQueue } from '../../../../core/cells/queue-for-gpus.ts';
 import type { Policy } from '../../../../core/policies/policy.ts';
 import { sharedPolicy } from '../../../../core/policies/shared.ts';
 import { convertOldPart, withoutPauses } from '../../../../core/record/history/convert-old-part.ts';
@@ -456,6 +457,33 @@ test('a move takes the replica on a draining host, or says why that one stays', 
       .hosts.some(({ state }) => state === 'drained');
   await until(isDrained, 'the drain finishes');
   assert.is(admin().status(BOSS).problems, undefined);
+});
+
+test("a stuck notebook's owner sees that another waits, whose wait counts from its start", async () => {
+  start();
+  kit.agents.installGpus({ sizesMb: { h1: [8_000] }, parkableMb: 0, drawModelMb: () => 7_700 });
+  const [ann, bob] = [await open('ann.ipynb'), await open('bob.ipynb')];
+  await ann.client.reply(ann.client.run('# reaches 1 cards\nprint 1'));
+  const key = `h1 ${ann.id}`;
+  const kept = kit.agents.kept.get(key)!;
+  kit.agents.kept.set(key, { ...kept, state: 'stuck', canRestart: false });
+  await pause(60_000);
+  assert.is((await toolbar(ann.client)).holdsUp, undefined);
+  const cell = bob.client.run('%%gpus 0.5\nprint 1');
+  await pause(60_000);
+  assert.is(statusButtonSegments(await toolbar(ann.client))[1], '1 waiting for you');
+  assert.is((await toolbar(bob.client)).holdsUp, undefined);
+  // A restart of its process takes a cell out of the queue, and puts it back.
+  const { state } = kit.controlPlane.loop.core;
+  const waiting = state.queue.first()!;
+  removeFromGpuQueue(state, waiting);
+  state.now = kit.controlPlane.loop.now();
+  enqueueForGpus(state, waiting);
+  await pause(30_000);
+  assert.ok(admin().status(BOSS).gpuUsage!.waiting[0]!.forMs! >= 89_000);
+  kit.agents.kept.set(key, kept);
+  await until(() => bob.client.of(cell, 'execute_reply').length > 0, 'Ann gives way', 600_000);
+  assert.is((await toolbar(ann.client)).holdsUp, undefined);
 });
 
 test.run();

@@ -143,6 +143,27 @@ test('a wait for memory stays listed when its cell is cut off, and is not shown 
   );
 });
 
+test('a wait inside an allocation is listed, drawn as a wait, and left out of the run', async () => {
+  const [kernel, client] = await opened();
+  const cell = client.run(`${USES_GPU}hang`);
+  await pageOnce(({ view }) => view.gpuUsage.gpus[0]?.holders[0]?.memoryMb);
+  const { run } = kit.agents.groups.get(kernel)!;
+  run!.awaitsRoom = true;
+  const during = await pageOnce(({ waits }) => waits[0]?.largestPart.cause === 'waited-for-memory');
+  const usages = [during.view.gpuUsage, currentGpuUsage(kit.controlPlane, true)];
+  for (const { gpus } of usages) assert.is(gpus[0]!.holders[0]!.state, 'waiting');
+  run!.awaitsRoom = false;
+  await pageOnce(({ view }) => view.gpuUsage.gpus[0]!.holders[0]!.state === 'running');
+  await kit.controlPlane.kernels.restart(kernel);
+  await client.reply(cell);
+  const { waits } = await pageOnce(({ cellsOf }) => cellsOf(kernel)[0]!.status === 'aborted');
+  const { largestPart, cell: shown } = waits[0]!;
+  assert.ok(largestPart.ms >= during.waits[0]!.largestPart.ms);
+  const stoodMs = shown.steps.find(({ step }) => step === 'suspended')!.ms;
+  // The journal is written every 50 ms, but the scheduler's steps are exact.
+  assert.ok(Math.abs(stoodMs - largestPart.ms) < 500, `${stoodMs}, ${largestPart.ms}`);
+});
+
 test("the past gives the host's own reason for a wait, and names the wait after it", async () => {
   const [kernel, client] = await opened();
   intercept = (notice) => {
