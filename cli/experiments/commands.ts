@@ -52,7 +52,9 @@ const STUDY: FlagTable = {
 
 /** Flags of `nbos demo --server`. Each of them implies --server. */
 const SERVER: FlagTable = {
-  server: booleanOption('simulate people on one server, against plain sharing and culling'),
+  server: booleanOption(
+    'simulate one server, and compare with unmanaged GPU sharing and with shutting idle kernels down',
+  ),
   profile: stringOption(
     'workload for --server: class-lesson (default), lab or class; the last two may end in -run-all or -mixed',
   ),

@@ -170,7 +170,9 @@ function addInspecting(program: CommandParser): void {
     'show who is on the GPUs, and the hosts and kernels',
     {
       watch: booleanOption('refresh every second, until Ctrl-C'),
-      raft: booleanOption('also list each replica, with its process and its role in Raft'),
+      raft: booleanOption(
+        "also list each kernel's copies (replicas), with their processes and Raft roles",
+      ),
     },
     inspect('showStatus'),
   );
@@ -236,7 +238,7 @@ function addChanging(program: CommandParser): void {
   addCommand(
     program,
     'migrate <kernel>',
-    'move a replica to another host',
+    "move one of a kernel's copies (replicas) to another host",
     {
       replica: stringOption('the replica to move (default: the policy chooses)'),
       to: stringOption('id of the host'),
@@ -283,7 +285,7 @@ function addChanging(program: CommandParser): void {
   addCommand(
     program,
     'recover <kernel>',
-    'recover a kernel that lost most of its replicas, from a survivor or the store',
+    'recover a kernel that lost most of its copies (replicas), from a surviving one or the store',
     {
       from: stringOption('id of a surviving replica, or `store` for the last copy in the store', {
         demandOption: true,
@@ -357,13 +359,13 @@ function addFaultGroup(program: CommandParser): void {
     fault('fail-next <kernel>', "kill a kernel's process when its next cell begins", {}, KERNEL);
     fault(
       'yield-next <kernel>',
-      "make a kernel's replicas refuse its next cell",
+      "make a kernel's copies (replicas) refuse its next cell",
       { times: integerOption('times', 1, 'number of refusals', { default: '1' }) },
       KERNEL,
     );
     fault(
       'kill-replica <kernel>',
-      "kill a replica's process",
+      "kill the process of one of a kernel's copies (replicas)",
       { replica: stringOption('the replica to kill (default: the one that runs the cells)') },
       KERNEL,
     );
@@ -385,7 +387,7 @@ function addFaultGroup(program: CommandParser): void {
     fault('disk-full <host>', 'simulate a full disk on a host', { for: lasting }, host);
     return fault(
       'move-every-cell <state>',
-      'run each cell on another replica than the previous cell, to test moves',
+      'run each cell in another copy of its kernel than the previous cell, to test moves',
       {},
       { state: { type: 'string', choices: ['on', 'off'], describe: 'on or off' } },
     );

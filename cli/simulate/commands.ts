@@ -81,7 +81,13 @@ export function addSimulationCommands(program: CommandParser): void {
   addPlan(program);
   addStep(program);
   addCommandGroup(program, 'policy', 'list the policies, or check a file of your own', (group) => {
-    addCommand(group, 'list', 'list policies and placements', {}, run('listPolicies'));
+    addCommand(
+      group,
+      'list',
+      'list the scheduling policies, and the rules for choosing a host (placements)',
+      {},
+      run('listPolicies'),
+    );
     return addCommand(
       group,
       'check <file>',

@@ -86,7 +86,7 @@ export function addTraceCommands(program: CommandParser): void {
         'generate a synthetic trace that imitates a published workload, a lab or a class',
         {
           profile: stringOption(
-            'adobe-15s, adobe-60s, lab or class; with measured cells and Run All: lab-run-all, class-run-all; with mixed model sizes too: lab-mixed, class-mixed; one notebook for all: class-lesson',
+            'workload to imitate: adobe-15s, adobe-60s, lab or class; lab-run-all and class-run-all add measured cells and Run All; lab-mixed and class-mixed also mix model sizes; in class-lesson, everybody runs the same notebook',
             { default: 'adobe-15s' },
           ),
           sessions: integerOption('sessions', 1, 'sessions', { default: '50' }),

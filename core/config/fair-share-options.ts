@@ -11,7 +11,7 @@ export const FAIR_SHARE_OPTIONS = defineOptionGroup('turns', {
     unit: 'ms',
     source: 'guess',
     meaning:
-      'run time after which a cell can be suspended for another; 0: only background cells give way',
+      'run time after which a cell can be paused for a waiting one; 0: only cells marked as background work are paused',
   },
   suspendShare: {
     default: 0.1,
@@ -19,8 +19,7 @@ export const FAIR_SHARE_OPTIONS = defineOptionGroup('turns', {
     min: 0.001,
     max: 1_000,
     source: 'guess',
-    meaning:
-      'parking and restoring a running cell take at most this share of the time that it has run',
+    meaning: 'pausing and resuming a cell may take at most this share of the time that it has run',
   },
   usageMemoryMs: {
     default: 10_800_000,
@@ -28,21 +27,22 @@ export const FAIR_SHARE_OPTIONS = defineOptionGroup('turns', {
     max: 31_536_000_000,
     unit: 'ms',
     source: 'guess',
-    meaning: "time constant of the moving average of a user's GPUs, by which cells are ordered",
+    meaning:
+      "time constant of the moving average of each user's GPU use, which orders waiting cells",
   },
   backgroundCharge: {
     default: 0.25,
     fraction: true,
     max: 1,
     source: 'guess',
-    meaning: "how much a background cell counts against its user's share; others count 1",
+    meaning: "weight of a background cell's GPU time in its user's fair share; other cells count 1",
   },
   userWeights: {
     default: {} as Readonly<Record<string, number>>,
     type: 'numbers',
     source: 'code',
     meaning:
-      'shares of users who all want more than there is, with `--set userWeights.USER=2`; others have 1',
+      "users' relative shares when they compete for GPUs, as in `--set userWeights.USER=2`; others have 1",
   },
   userPriorities: {
     default: {} as Readonly<Record<string, number>>,

@@ -10,7 +10,7 @@ export const GPU_OPTIONS = defineOptionGroup('cards', {
     choices: ['kept', 'reloaded'],
     source: 'code',
     meaning:
-      "kept: a kernel's model stays on its GPUs until a neighbour needs them, as in the live system; reloaded: every cell loads and unloads it, as in the paper",
+      'kept: a model stays on its GPUs until another notebook needs them, as in the live system; reloaded: every cell loads and unloads it, as in the NotebookOS paper',
   },
   gpuSharing: {
     default: 'none',
@@ -48,7 +48,7 @@ export const GPU_OPTIONS = defineOptionGroup('cards', {
     max: 1,
     source: 'guess',
     meaning:
-      'share of the short cells on a shared GPU that fill it with an oversized batch, unless the trace gives the peak',
+      'share of short cells whose batch is so large that it fills their shared GPU, unless the trace gives their peak memory',
   },
   scriptShare: {
     default: 0.1,
@@ -56,7 +56,7 @@ export const GPU_OPTIONS = defineOptionGroup('cards', {
     max: 1,
     source: 'guess',
     meaning:
-      'share of the sessions that use a shared GPU only through scripts, unless the trace gives the peak',
+      'share of sessions that use a shared GPU only through scripts, unless the trace gives their peak memory',
   },
   stayingShare: {
     default: 0.33,
@@ -72,7 +72,7 @@ export const GPU_OPTIONS = defineOptionGroup('cards', {
     max: 1,
     source: 'measured',
     meaning:
-      "share of a GPU's time that every cell uses; 0: the cell's gpu_utilization_pct, or else a draw from measured trainings",
+      "share of a GPU's time that every cell uses; 0: the trace's gpu_utilization_pct, or else a random value from measured trainings",
   },
   switchingShare: {
     default: 0.1,
@@ -91,7 +91,8 @@ export const GPU_OPTIONS = defineOptionGroup('cards', {
   parking: {
     default: true,
     source: 'code',
-    meaning: 'the driver can park a process (from version 575); off: idle processes are restarted',
+    meaning:
+      "an idle process's GPU memory can be moved to RAM (from driver 575); off: idle processes are restarted instead",
   },
   askForRoom: {
     default: 1,
@@ -105,12 +106,13 @@ export const GPU_OPTIONS = defineOptionGroup('cards', {
     unit: 'MB',
     source: 'code',
     meaning:
-      "host memory for parked processes; -1: a quarter of the host's, or with gpuSharing all that it can spare, which the simulator takes as three quarters",
+      "RAM for the GPU memory that is moved off a host's GPUs; -1: a quarter of its RAM, or with gpuSharing all that it can spare (simulated: three quarters)",
   },
   parkedMoves: {
     default: false,
     source: 'code',
-    meaning: 'a parked process can be restored on other GPUs of its host (from driver 580)',
+    meaning:
+      'GPU memory that was moved to RAM can be restored on other GPUs of its host (from driver 580)',
   },
   ownCardWaitMs: {
     default: -1,
@@ -118,14 +120,14 @@ export const GPU_OPTIONS = defineOptionGroup('cards', {
     unit: 'ms',
     source: 'code',
     meaning:
-      "how long a cell waits for the GPUs of its process, unless the neighbour's cell there has already run longer; -1: about as long as a rebuild takes, or loading into a standby that has room",
+      "how long a cell waits for its kernel's busy GPUs before moving to others, unless the cell on them has already run longer; -1: about as long as a restart, or loading on a standby replica with room, would take",
   },
   pinnedCardWaitMs: {
     default: 60_000,
     unit: 'ms',
     source: 'code',
     meaning:
-      "as ownCardWaitMs, for a process that cannot be restarted, however long the neighbour's cell has run",
+      "how long a cell waits for its kernel's busy GPUs if its process cannot be restarted, however long the cell on them has run",
   },
   gpuContextMb: {
     default: 500,
@@ -139,7 +141,7 @@ export const GPU_OPTIONS = defineOptionGroup('cards', {
     unit: 'ms',
     source: 'guess',
     meaning:
-      "parking a process without tensors: the checkpointer's start (2.3 to 2.7 s in NVIDIA's report), and 0.4 s",
+      "fixed time to move a process's GPU memory to RAM: starting NVIDIA's checkpointer (2.3 to 2.7 s in its report), plus 0.4 s",
   },
   parkGbPerS: {
     default: 3,
@@ -147,14 +149,16 @@ export const GPU_OPTIONS = defineOptionGroup('cards', {
     min: 0.001,
     unit: 'GB/s',
     source: 'guess',
-    meaning: "speed of parking a process's tensors (2.1 s in all for 2.75 GiB in a public report)",
+    meaning:
+      "speed of moving a process's tensors to RAM (a public report: 2.1 s in all for 2.75 GiB)",
   },
   unparkMs: {
     default: 3_000,
     fraction: true,
     unit: 'ms',
     source: 'guess',
-    meaning: "restoring a parked process without tensors, with another checkpointer's start",
+    meaning:
+      "fixed time to move a process's memory back to the GPU, including another start of the checkpointer",
   },
   unparkGbPerS: {
     default: 3,
@@ -163,7 +167,7 @@ export const GPU_OPTIONS = defineOptionGroup('cards', {
     unit: 'GB/s',
     source: 'guess',
     meaning:
-      "speed of restoring a process's tensors (2.7 to 3.6 s in all for 2.75 GiB in a public report)",
+      "speed of moving a process's tensors back to the GPU (a public report: 2.7 to 3.6 s in all for 2.75 GiB)",
   },
   processEndMs: {
     default: 500,
@@ -192,7 +196,7 @@ export const GPU_OPTIONS = defineOptionGroup('cards', {
     fraction: true,
     unit: 'MB',
     source: 'guess',
-    meaning: 'state up to this size is saved after every cell',
+    meaning: "a kernel's variables are saved after every cell up to this size",
   },
   saveShare: {
     default: 0.1,
@@ -200,26 +204,27 @@ export const GPU_OPTIONS = defineOptionGroup('cards', {
     max: 1_000,
     source: 'code',
     meaning:
-      'saving larger state takes at most this share of the time that cells run; it is always saved before a move',
+      'saving large variables takes at most this share of the time that cells run; they are always saved before a kernel moves',
   },
   saveIdleMs: {
     default: 60_000,
     unit: 'ms',
     source: 'code',
-    meaning: 'idle time after which state whose saving was put off is saved',
+    meaning: 'idle time after which a postponed save of variables is made',
   },
   pinnedShare: {
     default: 0,
     fraction: true,
     max: 1,
     source: 'guess',
-    meaning: 'share of sessions whose process holds what a restart would lose',
+    meaning: 'share of sessions with a value that a restart would lose',
   },
   unparkableShare: {
     default: 0,
     fraction: true,
     max: 1,
     source: 'guess',
-    meaning: 'share of sessions whose process cannot be parked, as with NCCL or managed memory',
+    meaning:
+      'share of sessions whose GPU memory cannot be moved to RAM, as with NCCL or managed memory',
   },
 });

@@ -110,7 +110,7 @@ export const OPTIONS = {
     fixed: {
       default: false,
       source: 'code',
-      meaning: 'all hosts are up from the start to the end: min = initial = max',
+      meaning: 'all hosts are up from the start to the end, without autoscaling',
     },
     hostTypes: {
       default: [] as readonly HostType[],
@@ -121,7 +121,7 @@ export const OPTIONS = {
     deviceIds: {
       default: true,
       source: 'code',
-      meaning: 'allocate individual devices (at most 31 a host); off: GPUs are one sum per host',
+      meaning: "track each GPU separately (at most 31 a host); off: only count a host's free GPUs",
     },
   }),
   ...defineOptionGroup('policy', {
@@ -131,7 +131,7 @@ export const OPTIONS = {
       max: 5,
       unit: 'replicas',
       source: 'code',
-      meaning: 'replicas of a kernel: 1, 3 or 5',
+      meaning: 'copies of each kernel, on different hosts: 1, 3 or 5',
     },
     placement: {
       default: 'least-loaded',
@@ -142,7 +142,8 @@ export const OPTIONS = {
       default: {} as Readonly<Record<string, number>>,
       type: 'numbers',
       source: 'code',
-      meaning: "options of the policy's own, one by one with `--set policyOptions.NAME=VALUE`",
+      meaning:
+        "the scheduling policy's own options, each set with `--set policyOptions.NAME=VALUE`",
     },
     seed: {
       default: 1,
@@ -157,14 +158,15 @@ export const OPTIONS = {
       choices: ['predictive', 'on-demand', 'none'],
       source: 'code',
       meaning:
-        'predictive: follow the committed load and ask on demand; on-demand: only when work finds no host',
+        'predictive: add hosts as the load grows, and when work finds no host; on-demand: only when work finds no host',
     },
     bufferHosts: {
       default: 3,
       max: 1_000_000,
       unit: 'hosts',
       source: 'code',
-      meaning: 'hosts kept beyond what the load needs; the run starts with minHosts + bufferHosts',
+      meaning:
+        'spare hosts kept beyond what the load needs; a run starts with minHosts + bufferHosts',
     },
     loadBufferHosts: {
       default: -1,
@@ -181,7 +183,7 @@ export const OPTIONS = {
       unit: 'hosts',
       source: 'code',
       meaning:
-        'how many buffer hosts stay completely idle, for the largest cells; 0: idle GPUs count wherever they are, as in the paper',
+        'spare hosts kept completely idle for the largest cells; 0: idle GPUs on any host count as spare, as in the NotebookOS paper',
     },
     scaleIntervalMs: {
       default: 30_000,
@@ -189,28 +191,28 @@ export const OPTIONS = {
       max: DAY_MS,
       unit: 'ms',
       source: 'code',
-      meaning: 'interval at which the autoscaler runs and samples the subscription ratio',
+      meaning: 'interval at which the autoscaler runs and samples GPU oversubscription',
     },
     scaleOutFactor: {
       default: 1.05,
       fraction: true,
       max: 100,
       source: 'code',
-      meaning: 'f: hosts wanted = ceil(f x load / GPUs of a host) + buffer',
+      meaning: 'the cluster grows to ceil(this factor x load / GPUs per host) + spare hosts',
     },
     scaleInFactor: {
       default: 1.1,
       fraction: true,
       max: 100,
       source: 'code',
-      meaning: 'l: hosts are released above ceil(l x load / GPUs of a host) + buffer',
+      meaning: 'hosts are released above ceil(this factor x load / GPUs per host) + spare hosts',
     },
     scaleInHoldMs: {
       default: 300_000,
       max: DAY_MS,
       unit: 'ms',
       source: 'guess',
-      meaning: 'how long hosts must exceed the limit before one is released',
+      meaning: 'how long the cluster must have too many hosts before one is released',
     },
     scaleInMax: {
       default: 2,
@@ -218,7 +220,7 @@ export const OPTIONS = {
       max: 1_000_000,
       unit: 'hosts',
       source: 'code',
-      meaning: 'most hosts released in one round',
+      meaning: 'most hosts released each time the autoscaler runs',
     },
     emptyHostHoldMs: {
       default: 300_000,
@@ -232,7 +234,7 @@ export const OPTIONS = {
       max: 1_000_000,
       unit: 'replicas',
       source: 'guess',
-      meaning: 'a host with more standby replicas is not released',
+      meaning: 'an idle host with more standby kernel copies than this is not released',
     },
   }),
   ...defineOptionGroup('subscription', {
@@ -242,7 +244,8 @@ export const OPTIONS = {
       min: 1,
       max: 1_000_000,
       source: 'code',
-      meaning: 'cap of the cluster-wide subscription limit, and its value while nothing is busy',
+      meaning:
+        'upper bound of the limit on oversubscribing GPUs; also the limit while no GPU is busy',
     },
     subscriptionSamples: {
       default: 5,
@@ -250,7 +253,7 @@ export const OPTIONS = {
       unit: 'samples',
       source: 'code',
       meaning:
-        'length of the moving average of demanded / busy GPUs; 0: the limit is always its cap',
+        'samples of demanded / busy GPUs that are averaged into the limit on oversubscription; 0: always use maxSubscriptionRatio',
     },
   }),
   ...defineOptionGroup('execution', {
@@ -259,7 +262,7 @@ export const OPTIONS = {
       min: 1,
       unit: 'executions',
       source: 'guess',
-      meaning: 'most executions waiting for GPUs; one more is rejected',
+      meaning: 'most cells waiting for GPUs; further cells are rejected',
     },
     placementQueueLimit: {
       default: 100_000,
@@ -273,14 +276,14 @@ export const OPTIONS = {
       min: 1,
       unit: 'executions',
       source: 'guess',
-      meaning: 'most executions waiting for their own kernel',
+      meaning: 'most cells waiting for their own kernel',
     },
     queueOrder: {
       default: 'fifo',
       choices: ['fifo', 'sjf', 'policy', 'fair'],
       source: 'code',
       meaning:
-        "order of waiting executions; policy: the policy's own `order`; fair: by recent use, and users take turns under any policy",
+        "order of waiting cells; fifo: by arrival; sjf: shortest first; policy: by the policy's function `order`; fair: by recent GPU use, and users take turns under any policy",
     },
     strictOrder: {
       default: false,
@@ -293,7 +296,7 @@ export const OPTIONS = {
       unit: 'ms',
       source: 'guess',
       meaning:
-        'after this wait the oldest execution reserves the next host that could suit it, and under `fair` any cell comes first; 0: never',
+        'after this wait, the oldest waiting cell reserves the next suitable host, and in the fair order any cell jumps the queue; 0: never',
     },
     spreadExtraHosts: {
       default: -1,
@@ -301,7 +304,7 @@ export const OPTIONS = {
       unit: 'hosts',
       source: 'code',
       meaning:
-        'a job over several hosts waits rather than use more than this many hosts beyond the fewest that fit it; -1: no limit',
+        'how many more hosts than necessary a multi-host job may be spread over, instead of waiting; -1: no limit',
     },
     maxAttempts: {
       default: 5,
@@ -309,7 +312,8 @@ export const OPTIONS = {
       max: 1_000,
       unit: 'attempts',
       source: 'code',
-      meaning: 'elections, migrations and restarts of one execution before it is rejected',
+      meaning:
+        'attempts to run a cell (choices of a replica, migrations and restarts) before it is rejected',
     },
     startBackOffMs: {
       default: 1_000,
@@ -325,27 +329,26 @@ export const OPTIONS = {
       unit: 'ms',
       source: 'guess',
       meaning:
-        'how long a cell waits for the last executor of a kernel whose last cells are not saved yet',
+        'while a kernel has unsaved changes, how long its next cell waits for the host that has them',
     },
     retryAborted: {
       default: true,
       source: 'guess',
-      meaning:
-        'an execution whose executor died runs again from its start; off: it is answered with an error',
+      meaning: 'a cell whose process died runs again from its start; off: it fails with an error',
     },
     replyAfter: {
       default: 'commit',
       choices: ['run', 'commit', 'write'],
       source: 'code',
       meaning:
-        'the reply leaves after the run, after small state is on a quorum, or after large objects are stored',
+        "when a cell's reply is sent; run: once its code ends; commit: once a majority of replicas has its small variables; write: once large ones are stored",
     },
     releaseAfter: {
       default: 'run',
       choices: ['run', 'commit'],
       source: 'code',
       meaning:
-        'GPUs are free after the run, or, as in the live system, once its small state is on a quorum',
+        "when a cell's GPUs are freed; run: once its code ends; commit: once a majority of replicas has its small variables, as in the live system",
     },
   }),
   ...GPU_OPTIONS,
@@ -355,7 +358,7 @@ export const OPTIONS = {
       default: 'none',
       choices: ['none', 'minimum', 'fixed', 'littles-law'],
       source: 'code',
-      meaning: 'how many started containers are kept',
+      meaning: 'rule for how many containers are started in advance',
     },
     prewarmPerHost: {
       default: 1,
@@ -363,7 +366,8 @@ export const OPTIONS = {
       max: 10_000,
       unit: 'containers',
       source: 'guess',
-      meaning: 'spare containers on each host, with prewarmPool=minimum; -1: one for each GPU',
+      meaning:
+        'containers that each host starts in advance, with prewarmPool=minimum; -1: one for each GPU',
     },
     prewarmMaxPerHost: {
       default: 8,
@@ -371,7 +375,7 @@ export const OPTIONS = {
       max: 10_000,
       unit: 'containers',
       source: 'guess',
-      meaning: 'most idle containers of the pool on a host; -1: as many as it has GPUs',
+      meaning: 'most containers started in advance on a host; -1: as many as it has GPUs',
     },
     prewarmFixed: {
       default: 16,
@@ -386,7 +390,8 @@ export const OPTIONS = {
       max: DAY_MS,
       unit: 'ms',
       source: 'guess',
-      meaning: 'littles-law: window over which arrivals and holding times are estimated',
+      meaning:
+        'with prewarmPool=littles-law: period over which the demand for containers and their time in use are estimated',
     },
   }),
   ...defineOptionGroup('reclamation', {
@@ -395,7 +400,7 @@ export const OPTIONS = {
       choices: ['none', 'adobe', 'colab', 'custom'],
       source: 'code',
       meaning:
-        'stop the containers of idle sessions: never, after 30 min, after 90 min, after reclaimAfterMs',
+        'when the containers of idle sessions are stopped; none: never; adobe: after 30 min; colab: after 90 min; custom: after reclaimAfterMs',
     },
     reclaimAfterMs: {
       default: 1_800_000,
@@ -403,7 +408,8 @@ export const OPTIONS = {
       max: 2_592_000_000,
       unit: 'ms',
       source: 'code',
-      meaning: 'custom: idle time; 1.5 times that when nothing was ever executed',
+      meaning:
+        'with reclamation=custom: idle time until a session is stopped; 1.5 times as long if it never ran a cell',
     },
     reclaimKeepsState: {
       default: true,
@@ -415,7 +421,7 @@ export const OPTIONS = {
       unit: 'ms',
       source: 'guess',
       meaning:
-        'for rerun_gpu_hours: a cell that ran longer saved its result, and need not run again',
+        'the column rerun_gpu_hours assumes that a cell longer than this saved its result, and need not run again',
     },
   }),
   ...defineOptionGroup('latency', {
@@ -424,7 +430,7 @@ export const OPTIONS = {
       min: -1,
       max: 2_147_483_647,
       source: 'code',
-      meaning: 'separate seed for latencies, to vary them alone; -1: seed',
+      meaning: 'separate seed for latencies, to vary them alone; -1: the option seed',
     },
     gatewayMinMs: {
       default: 1,
@@ -453,14 +459,14 @@ export const OPTIONS = {
       unit: 'ms',
       source: 'summary',
       meaning:
-        'one Raft commit (p90, p95, p99 from the paper, the rest guessed); 0 for one replica',
+        'time of one Raft commit (p90, p95, p99 from the NotebookOS paper, the rest guessed); 0 for one replica',
     },
     stateCommitMs: {
       default: [] as LatencyQuantiles,
       type: 'quantiles',
       unit: 'ms',
       source: 'guess',
-      meaning: "the commit of a cell's state before its reply; as raftCommitMs when empty",
+      meaning: "time to replicate a cell's changes before its reply; when empty: raftCommitMs",
     },
     executorChangeMs: {
       default: [] as LatencyQuantiles,
@@ -468,70 +474,74 @@ export const OPTIONS = {
       unit: 'ms',
       source: 'guess',
       meaning:
-        'commit by which another replica than the last becomes executor, and takes in its state; when empty: raftCommitMs. In a pool: the start in a container that the session had left for another',
+        'time to hand a kernel and its variables to another replica; when empty: raftCommitMs. With a pool of containers: time to start in one that the session had left',
     },
     soloStartMs: {
       default: [] as LatencyQuantiles,
       type: 'quantiles',
       unit: 'ms',
       source: 'guess',
-      meaning: 'start of a cell of a kernel with one replica or none; when empty: at once',
+      meaning: 'time to start a cell in an unreplicated kernel; when empty: none',
     },
     soloCommitMs: {
       default: [] as LatencyQuantiles,
       type: 'quantiles',
       unit: 'ms',
       source: 'guess',
-      meaning: "commit of such a cell's state before its reply; when empty: at once",
+      meaning:
+        "time to record a cell's changes before its reply, in an unreplicated kernel; when empty: none",
     },
     requestHopMs: {
       default: [] as LatencyQuantiles,
       type: 'quantiles',
       unit: 'ms',
       source: 'guess',
-      meaning: 'request hop; when empty: uniform from gatewayMinMs to gatewayMaxMs',
+      meaning:
+        'latency from the client to the scheduler; when empty: uniform from gatewayMinMs to gatewayMaxMs',
     },
     replyHopMs: {
       default: [] as LatencyQuantiles,
       type: 'quantiles',
       unit: 'ms',
       source: 'guess',
-      meaning: 'reply hop; when empty: as the request hop, drawn anew',
+      meaning: 'latency of a reply to the client; when empty: drawn like requestHopMs',
     },
     migrationMs: {
       default: [] as LatencyQuantiles,
       type: 'quantiles',
       unit: 'ms',
       source: 'guess',
-      meaning: 'moving a replica, without its state; when empty: migrationCommits of raftCommitMs',
+      meaning:
+        'time to move a replica, apart from its variables; when empty: migrationCommits Raft commits',
     },
     stateReadMs: {
       default: [] as LatencyQuantiles,
       type: 'quantiles',
       unit: 'ms',
       source: 'guess',
-      meaning: 'reading large state; when empty: by its size and storeReadMbPerS',
+      meaning: 'time to read large variables; when empty: from their size and storeReadMbPerS',
     },
     stateWriteMs: {
       default: [] as LatencyQuantiles,
       type: 'quantiles',
       unit: 'ms',
       source: 'guess',
-      meaning: 'writing large state; when empty: by its size and storeWriteMbPerS',
+      meaning: 'time to write large variables; when empty: from their size and storeWriteMbPerS',
     },
     coldStartMs: {
       default: [] as LatencyQuantiles,
       type: 'quantiles',
       unit: 'ms',
       source: 'guess',
-      meaning: 'cold container start; when empty: log-normal as coldStartMedianMs says',
+      meaning: 'time to start a new container; when empty: log-normal around coldStartMedianMs',
     },
     poolStartMs: {
       default: [] as LatencyQuantiles,
       type: 'quantiles',
       unit: 'ms',
       source: 'guess',
-      meaning: 'cold start of a container for the pool; when empty: as any other cold start',
+      meaning:
+        'time to start a container in advance, for the pool; when empty: as any new container',
     },
     prewarmedStartMs: {
       default: [] as LatencyQuantiles,
@@ -547,7 +557,7 @@ export const OPTIONS = {
       unit: 'ms',
       source: 'guess',
       meaning:
-        'time to reset a pool container that another session used; until then it starts cold; when empty: at once',
+        'time to reset a pool container after a session has used it, during which it starts cold; when empty: none',
     },
     openingStartMs: {
       default: [] as LatencyQuantiles,
@@ -555,14 +565,15 @@ export const OPTIONS = {
       unit: 'ms',
       source: 'guess',
       meaning:
-        'start of a container for a kernel, before a cell waits for it; when empty: as any other start',
+        "time to start a kernel's container while no cell waits for it; when empty: as any other start",
     },
     migrationCommits: {
       default: 3,
       max: 100,
       unit: 'commits',
       source: 'guess',
-      meaning: 'commits that move a replica: learner, promotion, removal',
+      meaning:
+        'Raft commits needed to move a replica: add the new one, let it vote, remove the old one',
     },
     storeReadMbPerS: {
       default: 250,
@@ -586,35 +597,36 @@ export const OPTIONS = {
       max: 100,
       unit: '%',
       source: 'code',
-      meaning: 'uniform variation of the store rates',
+      meaning: "random (uniform) variation of the store's read and write speeds",
     },
     stateMedianMb: {
       default: 100,
       fraction: true,
       unit: 'MB',
       source: 'guess',
-      meaning: 'large state of a session without `state_bytes`: log-normal median',
+      meaning:
+        "median (log-normal) size of a session's large variables, if the trace has no `state_bytes`",
     },
     stateSigma: {
       default: 0.99,
       fraction: true,
       max: 10,
       source: 'summary',
-      meaning: 'sigma of the log-normal size of stateMedianMb (p99 about 1 GB)',
+      meaning: 'sigma of the log-normal distribution around stateMedianMb (p99 about 1 GB)',
     },
     coldStartMedianMs: {
       default: 15_000,
       fraction: true,
       unit: 'ms',
       source: 'guess',
-      meaning: 'cold container start: log-normal median',
+      meaning: 'median (log-normal) time to start a new container',
     },
     coldStartSigma: {
       default: 0.25,
       fraction: true,
       max: 10,
       source: 'guess',
-      meaning: 'sigma of the log-normal time of coldStartMedianMs',
+      meaning: 'sigma of the log-normal distribution around coldStartMedianMs',
     },
     prewarmedMinMs: {
       default: 100,
@@ -693,14 +705,14 @@ export const OPTIONS = {
       type: 'sizes',
       unit: 'MB',
       source: 'guess',
-      meaning: 'parameters of each model',
+      meaning: "size of each model's parameters, by name",
     },
     modelSizesFrom: {
       default: 'trace',
       choices: ['trace', 'options'],
       source: 'code',
       meaning:
-        "trace: a session's `gpu_memory_mb`, where the trace has it, is the size of its model and its large state; options: `modelSizesMb` and `stateMedianMb` hold for every session, which is the default where `modelSizesMb` is given",
+        "where the size of a session's model and large variables comes from; trace: its `gpu_memory_mb`, if any; options: `modelSizesMb` and `stateMedianMb` (the default if you set `modelSizesMb`)",
     },
     datasetSizesMb: {
       default: {
@@ -729,7 +741,7 @@ export const OPTIONS = {
       max: 1_000_000,
       unit: '1/(host day)',
       source: 'guess',
-      meaning: 'random losses of a host',
+      meaning: 'random failures per host and day',
     },
     deviceExcludedPerDay: {
       default: 0,
@@ -737,7 +749,7 @@ export const OPTIONS = {
       max: 1_000_000,
       unit: '1/(host day)',
       source: 'guess',
-      meaning: 'random exclusions of one device of a host, for an hour',
+      meaning: 'random one-hour outages of a GPU, per host and day',
     },
     containerCrashPerDay: {
       default: 0,
@@ -745,7 +757,7 @@ export const OPTIONS = {
       max: 1_000_000,
       unit: '1/(session day)',
       source: 'guess',
-      meaning: 'random crashes of one container of a session',
+      meaning: 'random container crashes per session and day',
     },
     slowStartShare: {
       default: 0,
@@ -760,7 +772,7 @@ export const OPTIONS = {
       min: 1,
       max: 1_000_000,
       source: 'guess',
-      meaning: 'how much slower a slow start is',
+      meaning: 'how many times as long a slow container start takes',
     },
     storeFailureShare: {
       default: 0,
@@ -788,7 +800,7 @@ export const OPTIONS = {
       fraction: true,
       max: 1,
       source: 'guess',
-      meaning: 'share of elections in which the chosen replica yields',
+      meaning: 'share of attempts in which the replica chosen for a cell declines to run it',
     },
   }),
   ...defineOptionGroup('money', {
@@ -803,13 +815,14 @@ export const OPTIONS = {
       default: 1.5,
       fraction: true,
       source: 'summary',
-      meaning: "user price of a GPU-hour / the provider's cost of one",
+      meaning: "price that users pay for a GPU-hour, as a multiple of the provider's cost",
     },
     standbyRate: {
       default: 0.125,
       fraction: true,
       source: 'summary',
-      meaning: "standby replica-hour / the provider's cost of a GPU-hour",
+      meaning:
+        "hourly price of a kernel's standby copy, as a share of the provider's cost of a GPU-hour",
     },
   }),
   ...defineOptionGroup('replay', {
@@ -818,14 +831,14 @@ export const OPTIONS = {
       choices: ['closed', 'open'],
       source: 'code',
       meaning:
-        'closed: think time starts at the reply; open: cells are submitted at their trace time',
+        "closed: a user's pause before the next cell starts when the previous cell ends; open: cells are submitted at their times in the trace",
     },
     untilMs: {
       default: 0,
       max: 10000000000000,
       unit: 'ms',
       source: 'code',
-      meaning: 'stop the run at this time; 0: run until drained',
+      meaning: 'stop the run at this time; 0: run until all work is done',
     },
     warmupMs: {
       default: 3_600_000,
@@ -839,7 +852,7 @@ export const OPTIONS = {
       choices: ['error', 'drop', 'clip', 'spread'],
       source: 'code',
       meaning:
-        'a cell bigger than any host: spread it if the policy can, else refuse the trace (error) or drop it (spread); drop it; or clip it to the largest host',
+        'what happens to a cell larger than any host; drop: it is left out; clip: it is shrunk to the largest host; error: it runs on several hosts if the policy can, else the trace is refused; spread: likewise, else it is left out',
     },
   }),
   ...defineOptionGroup('output', {
@@ -849,7 +862,7 @@ export const OPTIONS = {
       max: DAY_MS,
       unit: 'ms',
       source: 'guess',
-      meaning: 'interval of the rows of timeline.csv, and the shortest of gpus.csv',
+      meaning: 'time between rows of timeline.csv, and the least between samples of gpus.csv',
     },
     timelineRows: {
       default: 1_000_000,

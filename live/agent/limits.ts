@@ -17,11 +17,11 @@ const HOST = {
   ],
   orphanMs: [
     15_000,
-    'time for which an agent may hang before its cells pause, if the site has other hosts',
+    "how long a host's agent may hang before its cells are paused, if the site has other hosts",
   ],
   reportBytes: [
     16 * 2 ** 20,
-    "old replies and variable names in a host's report; the largest are shortened",
+    "most bytes of old cell replies and variable names in a host's status report; the largest are shortened",
   ],
   handOverMs: [0, 'time that a stopping agent gives cells to finish and kernels to move; 0: none'],
   timeLimitMs: [
@@ -31,23 +31,36 @@ const HOST = {
   ],
   withoutGatewayMs: [0, 'time without a gateway after which a joined agent exits; 0: never'],
   gpuCheckMs: [10_000, 'interval of GPU health checks; 0: never', ZERO_ALLOWED_BOUNDS],
-  gpuChecks: [3, 'consecutive checks needed to exclude a doubtful GPU, or to readmit one'],
-  gpuForeignMb: [1_024, 'GPU memory that a foreign process may hold', ZERO_ALLOWED_BOUNDS],
+  gpuChecks: [
+    3,
+    'health checks in a row needed to take a suspect GPU out of service, or to use it again',
+  ],
+  gpuForeignMb: [
+    1_024,
+    'GPU memory that a process from outside NotebookOS may hold before the GPU counts as taken',
+    ZERO_ALLOWED_BOUNDS,
+  ],
   gpuCopyMb: [
     -1,
-    "host memory per GPU for copies being saved, beyond which they go to disk; -1: an eighth of the host's for all",
+    "RAM per GPU for copies of tensors that are being saved; the rest goes to disk; -1: an eighth of the host's RAM for all GPUs",
     { min: -1 },
   ],
-  gpuFreeMs: [10_000, 'how long a lease waits for the memory of an ended or parked process'],
-  gpuLookMs: [3_000, 'interval of checks for GPU use without a lease'],
-  parkingFailures: [3, 'kernels in a row whose checkpoint fails before a host stops parking'],
+  gpuFreeMs: [
+    10_000,
+    'how long a cell waits for the GPU memory of a process that has left the GPU to become free',
+  ],
+  gpuLookMs: [3_000, 'interval of checks for processes on a GPU that they were not given'],
+  parkingFailures: [
+    3,
+    'a host stops moving GPU memory to RAM after that has failed for this many kernels in a row',
+  ],
   parkingOffMs: [
     3_600_000,
-    'how long a host stops parking after such failures, or after a failed trial',
+    'how long a host stops moving GPU memory to RAM after repeated failures or a failed self-test',
   ],
   saveAfterMs: [
     500,
-    'delay that batches changes before they are saved to the store',
+    'how long changed variables are collected before they are written to the store',
     ZERO_ALLOWED_BOUNDS,
   ],
   storeCheckMs: [300_000, 'interval between checks that the store still has a saved kernel'],
@@ -119,7 +132,7 @@ export const AGENT_GPU_DEFAULTS = {
 export const ASK_FOR_ROOM_OPTION = {
   askForRoom: [
     1,
-    '1: a failed GPU allocation waits until neighbours have given way, and is tried again',
+    '1: a failed GPU allocation waits until other notebooks have freed memory, and is tried again',
     { min: 0, max: 1 },
   ],
 } as const;

@@ -27,26 +27,30 @@ const SLEEP = {
   ],
   hibernatePinnedAfterMin: [
     0,
-    'idle time until a kernel hibernates even if it loses values; 0: never',
+    'idle time until a kernel hibernates even if it loses unsavable values; 0: never',
   ],
   forgetAfterDays: [
     30,
-    'idle time until a kernel is archived in the store; 0: never',
+    "idle time until a kernel's variables are kept only in the store, not on hosts; 0: never",
     ZERO_ALLOWED_BOUNDS,
   ],
   keepDeletedDays: [
     7,
-    'how long a shut-down kernel is retained for its notebook; 0: not at all',
+    'how long the variables of a shut-down kernel are kept; 0: not at all',
     ZERO_ALLOWED_BOUNDS,
   ],
   keepDetachedMs: [
     0,
-    'idle time until a kernel whose cells outlived their client is shut down; 0: never',
+    'idle time until a kernel that kept running after its client left is shut down; 0: never',
     LONG_DURATION_BOUNDS,
   ],
   sleepAgainMs: [60_000, 'delay before a failed hibernation is retried'],
   archiveAgainMs: [600_000, 'delay before a failed archiving is retried'],
-  standbyWarmMin: [15, 'idle time until standby processes end; 0: never', ZERO_ALLOWED_BOUNDS],
+  standbyWarmMin: [
+    15,
+    "idle time until the processes of a kernel's standby copies end; 0: never",
+    ZERO_ALLOWED_BOUNDS,
+  ],
 
   /** Idle processes that one host stops concurrently. */
   sleepsAtOnce: 4,
@@ -58,10 +62,14 @@ const SLEEP = {
 
 const GATEWAY = {
   suspectMs: [1_500, 'silence after which a host gets no new work', HOST_SILENCE_BOUNDS],
-  patienceLeastMs: [DEFAULT_GRACE_PERIOD.leastMs, 'grace period for a silent host', { min: 1_000 }],
+  patienceLeastMs: [
+    DEFAULT_GRACE_PERIOD.leastMs,
+    'least time that a host may fail to answer before its kernels go on elsewhere',
+    { min: 1_000 },
+  ],
   outageWaitMs: [
     600_000,
-    'how long a running cell waits for a silent host, unless it is interrupted',
+    'how long a running cell waits for its unreachable host, unless it is interrupted',
     ZERO_ALLOWED_BOUNDS,
   ],
   diskWarnDays: [7, 'warn of a disk that will fill within this time'],
@@ -78,9 +86,12 @@ const GATEWAY = {
   schedulerFailuresMs: [600_000, 'window in which scheduler failures are counted'],
   waitNoticeMs: [2_000, 'time that a cell waits before its user is told why', ZERO_ALLOWED_BOUNDS],
   kernelQueue: [1_000, 'most waiting cells per kernel'],
-  kernelQueueBytes: [8 * MIB, 'most waiting code per kernel'],
-  userQueueBytes: [32 * MIB, 'most waiting code per user, in all kernels'],
-  userMessageBytes: [256 * MIB, "most of a user's other messages on their way to kernels"],
+  kernelQueueBytes: [8 * MIB, 'most code in the waiting cells of one kernel'],
+  userQueueBytes: [32 * MIB, 'most code in the waiting cells of one user'],
+  userMessageBytes: [
+    256 * MIB,
+    "most bytes of one user's messages, other than cells, on their way to kernels",
+  ],
   kernelsPerUser: [1_000, 'most kernels per user; 0: unlimited', ZERO_ALLOWED_BOUNDS],
   gpusPerUser: [
     0,
@@ -96,17 +107,23 @@ const GATEWAY = {
   ],
   userStateMb: [
     0,
-    "size of a user's variables and named states above which new kernels are refused; 0: unlimited",
+    'a user whose saved variables and named states exceed this size gets no new kernels; 0: unlimited',
   ],
   journalDays: [30, "retention time of the scheduler's journal"],
   journalMb: [256, "largest size of the scheduler's journal"],
-  followMs: [4_000, "with two gateways, how long a voting host's vote for the active one lasts"],
+  followMs: [
+    4_000,
+    "with two gateways: how long a host's vote on which gateway is active stays valid",
+  ],
   drainMs: [10_000, 'how long a stopping gateway waits for running cells', ZERO_ALLOWED_BOUNDS],
   provisionMs: [300_000, 'how long a requested host may take to join'],
   provisionCommandMs: [120_000, 'timeout of --provision-command'],
-  successorMs: [1_800_000, "time before a host's time limit at which its successor is requested"],
+  successorMs: [
+    1_800_000,
+    "how long before a host's time limit, as on Slurm, a replacement is requested",
+  ],
   vacateMs: [300_000, "time before a host's time limit at which its cells are interrupted"],
-  releaseMs: [60_000, 'timeout of emptying a host that is released'],
+  releaseMs: [60_000, 'timeout of moving kernels off a host that is being released'],
 
   /** Interval of the gateway's heartbeats. */
   beatMs: 250,
@@ -149,11 +166,15 @@ const CELLS = {
     'time without a client after which a cell is interrupted; 0: never',
     LONG_DURATION_BOUNDS,
   ],
-  idleGpuMs: [0, 'GPU idle time after which a cell is interrupted; 0: never', LONG_DURATION_BOUNDS],
-  maxOutputMb: [0, 'output after which a cell is interrupted; 0: never'],
+  idleGpuMs: [
+    0,
+    'a cell that leaves its GPU idle for this long is interrupted; 0: never',
+    LONG_DURATION_BOUNDS,
+  ],
+  maxOutputMb: [0, 'a cell that prints more than this is interrupted; 0: never'],
   cellWarnShare: [
     0.9,
-    'share of a cell limit at which the user is warned',
+    "share of a limit such as maxCellMs at which a cell's user is warned",
     { type: 'number', min: 0, max: 1 },
   ],
 
@@ -169,7 +190,7 @@ const JOBS = {
   ],
   jobsInLine: [
     4,
-    "most jobs of one user and size in the scheduler's queue; further jobs wait behind them",
+    "most equal-sized jobs of one user in the scheduler's queue; further jobs wait behind them",
   ],
   jobLogMb: [64, 'largest log of a job; the oldest output is dropped'],
   userJobLogsMb: [
@@ -180,7 +201,7 @@ const JOBS = {
   jobKillMs: [10_000, 'time between SIGTERM and SIGKILL for a cancelled job'],
   jobClientMs: [
     300_000,
-    "time without a client until `nbos shell` or an idle terminal with a GPU ends, or a job's input is closed",
+    "time without a client until a job's input is closed, and `nbos shell` or an idle GPU terminal ends",
     { min: 60_000 },
   ],
 } as const;

@@ -73,12 +73,16 @@ export const SHARED_SETTINGS = {
     'directory of notebooks, the same on all machines (default: the current one)',
     { stored: 'workspace' },
   ),
-  store: setting('store', 'state store: file:DIR, s3://, redis://, webhdfs:// or none', {
-    stored: 'store',
-  }),
+  store: setting(
+    'store',
+    'where saved variables are stored: file:DIR, s3://, redis://, webhdfs:// or none',
+    {
+      stored: 'store',
+    },
+  ),
   python: setting(
     'nameOrPath',
-    'Python of kernels that are processes (default: the first with ipykernel)',
+    'Python for kernels without containers (default: the first with ipykernel)',
     { stored: 'python' },
   ),
   'kernel-env': setting(
@@ -160,11 +164,17 @@ export const GATEWAY_SETTINGS = {
     'PEM file of the certificate, or none; needed beyond loopback',
     { stored: 'access.tls-cert' },
   ),
-  'tls-key': setting('pathOrNone', 'PEM file of its key', { stored: 'access.tls-key' }),
-  'behind-proxy': setting('switch', 'serve beyond loopback without TLS, which a proxy provides', {
-    whenDeleted: false,
-    stored: 'access.behind-proxy',
+  'tls-key': setting('pathOrNone', "PEM file of the certificate's key", {
+    stored: 'access.tls-key',
   }),
+  'behind-proxy': setting(
+    'switch',
+    'serve other machines without TLS, because a proxy in front provides it',
+    {
+      whenDeleted: false,
+      stored: 'access.behind-proxy',
+    },
+  ),
   'app-url': setting(
     'text',
     "where browsers find users' web apps, best under a host name of their own, or off (default: the gateway's host name)",
@@ -186,7 +196,7 @@ export const GATEWAY_SETTINGS = {
     whenDeleted: NONE_VALUE,
     stored: 'access.jupyterhub',
   }),
-  'jupyterhub-admins': setting('switch', "the hub's administrators are administrators here too", {
+  'jupyterhub-admins': setting('switch', "JupyterHub's administrators also administer NotebookOS", {
     whenDeleted: false,
     stored: 'access.jupyterhub-admins',
   }),
@@ -205,7 +215,7 @@ export const GATEWAY_SETTINGS = {
   ),
   replicas: setting(
     'positive',
-    'replicas of a kernel: 1, 3 or 5 (default 3, on fewer hosts 1)',
+    'copies of each kernel, on different hosts: 1, 3 or 5 (default 3, on fewer hosts 1)',
     FLAG_ONLY,
   ),
   hosts: setting(
@@ -235,11 +245,15 @@ export const GATEWAY_SETTINGS = {
     'give every user all of the workspace, not only NAME/ and shared/',
     { whenDeleted: false, stored: 'sharedWorkspace' },
   ),
-  'trust-users': setting('switch', 'allow several users although kernels are plain processes', {
-    whenDeleted: false,
-    stored: 'trustUsers',
-  }),
-  'enable-faults': setting('switch', 'allow nbos fault', {
+  'trust-users': setting(
+    'switch',
+    'allow several users although their kernels are not isolated from each other',
+    {
+      whenDeleted: false,
+      stored: 'trustUsers',
+    },
+  ),
+  'enable-faults': setting('switch', 'allow injecting failures with nbos fault', {
     whenDeleted: false,
     stored: 'enableFaults',
   }),
@@ -247,7 +261,7 @@ export const GATEWAY_SETTINGS = {
     member: false,
     stored: 'moveEveryCell',
   }),
-  traces: setting('paths', 'directories whose traces administrators may play as workloads', {
+  traces: setting('paths', 'directories with traces that administrators may replay', {
     stored: 'traces',
   }),
 };
@@ -260,20 +274,27 @@ export const MULTI_HOST_SETTINGS = {
   listen: setting('text', 'ADDRESS:PORT on which hosts of other machines join'),
   'listen-after-invite': setting(
     'text',
-    'in place of --listen, where the gateway is a host too: ADDRESS:PORT that opens with the first invitation',
+    'like --listen, for a gateway that is also a host, but ADDRESS:PORT opens only when the first host is invited',
   ),
-  keys: setting('path', 'gateway.keys, if nbos keys made it in another data directory'),
+  keys: setting(
+    'path',
+    'path of the file gateway.keys, if nbos keys made it in another data directory',
+  ),
   'provision-command': setting(
     'pathOrNone',
-    'program that is run as PATH up HOST and PATH down HOST, or none',
+    'program that starts and stops rented machines, run as PATH up HOST and PATH down HOST; or none',
     { stored: 'elastic.command' },
   ),
   voters: setting('commaList', '3 or 5 hosts that decide which of two gateways serves, or none', {
     stored: 'second.voters',
   }),
-  'other-gateway': setting('url', 'URL of the second gateway, which a standby tells its clients', {
-    stored: 'second.other',
-  }),
+  'other-gateway': setting(
+    'url',
+    'URL of the other gateway, which a standby gateway gives to its clients',
+    {
+      stored: 'second.other',
+    },
+  ),
 };
 
 /** Settings of `nbos agent`. They form the site file's section `agents`. */
@@ -290,7 +311,7 @@ export const AGENT_SETTINGS = {
   keys: setting('path', 'key file of the host, made by nbos keys; invited hosts have their own'),
   advertise: setting(
     'text',
-    'ADDRESS[:PORT] at which other hosts reach this one (default: towards --join)',
+    'ADDRESS[:PORT] at which other hosts reach this one (default: the address from which it reaches --join)',
     FLAG_ONLY,
   ),
   listen: setting(
@@ -299,7 +320,7 @@ export const AGENT_SETTINGS = {
   ),
   'gpus-per-host': setting('count', "simulated GPUs, in place of the host's own"),
   'gpu-device': setting('texts', GPU_DEVICE),
-  'trust-network': setting('switch', 'let a host join whose kernels are plain processes'),
+  'trust-network': setting('switch', 'let a host join although it runs kernels without containers'),
 };
 
 export const ALL_GATEWAY_SETTINGS = {

@@ -7,9 +7,7 @@ export const DOCTOR_FLAGS: FlagTable = {
   ),
   workspace: stringOption('working directory of kernels (default: the current one)'),
   store: stringOption('store to try out: file:DIR, s3://, redis:// or webhdfs://'),
-  python: stringOption(
-    'Python of kernels that are processes (default: the one that is found first)',
-  ),
+  python: stringOption('Python for kernels without containers (default: the first that is found)'),
   quick: booleanOption(
     'check only the installation, disks, Python, GPUs, data sets and certificate',
   ),

@@ -7,7 +7,7 @@ export function addLaptopCommands(program: CommandParser): void {
   addCommand(
     program,
     'login [url]',
-    'store a server for all commands and the kernelspec; the token is asked for, or read from a pipe',
+    'choose the server that all commands and the kernelspec use; the token is asked for, or read from a pipe',
     {
       certificate: stringOption(
         "PEM file of the server's self-signed certificate, or of its authority",

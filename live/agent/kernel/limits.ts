@@ -4,7 +4,7 @@ import { limitDefaultsOf, limitsToOptions } from '../../protocol/limit-definitio
 const PROCESS = {
   processStartMs: [60_000, "timeout of a process's start, not counting waits for a CPU"],
   loadMs: [600_000, 'timeout of loading variables into a process, even with progress'],
-  idleMs: [10_000, "longest time between a cell's reply and its idle status"],
+  idleMs: [10_000, "longest wait for a kernel's Jupyter status `idle` after a cell's reply"],
   outputBytes: [
     64 * 2 ** 20,
     'largest output; a larger one is replaced by a note',
@@ -18,7 +18,7 @@ const PROCESS = {
   ],
   unreadMessages: [
     100_000,
-    "messages of a kernel's channel that wait for its agent; the kernel drops further ones",
+    'most messages on one channel of a kernel that the agent has not read; further ones are dropped',
   ],
 
   /** Timeout of a small request to a kernel process. */

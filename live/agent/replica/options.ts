@@ -13,16 +13,16 @@ const KERNEL = {
   collectAfterMs: [1_000, 'delay after a cell until background changes are recorded'],
   verifyMs: [
     300_000,
-    'timeout of verifying variables in another process, plus 1 s per 10 MB; 0: no verification',
+    'timeout of test-loading saved variables in another process, plus 1 s per 10 MB; 0: no such test',
     ZERO_ALLOWED_BOUNDS,
   ],
   verifyIdleMs: [
     1_800_000,
-    'idle time after which a temporary process verifies a kernel that has no loaded standby',
+    "idle time after which a temporary process test-loads a kernel's saved variables, unless a standby copy has loaded them",
   ],
   mostTableBytes: [
     33_554_432,
-    'largest table of variables and blobs; a cell that exceeds it fails',
+    "largest index of a kernel's saved variables and their files; a cell that exceeds it fails",
   ],
   replyBytes: [
     262_144,
@@ -46,12 +46,12 @@ const KERNEL = {
   ],
   slowSaveMs: [
     0,
-    'a save in a pause that takes longer is repeated only within saveShare, or after saveIdleMs; 0: in every pause',
+    'if saving an idle kernel takes longer than this, it is repeated only as saveShare allows, or after saveIdleMs; 0: whenever it is idle',
     ZERO_ALLOWED_BOUNDS,
   ],
   maxLagMs: [
     300_000,
-    'if a kernel has had no pause long enough to save it for this time, it is saved although a cell must wait',
+    'if a kernel is too busy to be saved for this long, its next cell waits for the save',
   ],
 
   /** Interval of recording changes while threads or timers run. */

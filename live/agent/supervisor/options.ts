@@ -5,18 +5,27 @@ import { AGENT_GPU_DEFAULTS, ASK_FOR_ROOM_OPTION } from '../limits.ts';
 export const SUPERVISOR_OPTION_SPECS = {
   applyMs: [
     60_000,
-    'how long loading variables may make no progress, plus 1 s per 10 MB; doubles with each try',
+    'how long loading variables may stall before it times out, plus 1 s per 10 MB; doubles with each try',
   ],
   spareModules: [
     2_000,
-    'approximate number of imported modules above which only one standby preloads; 0: all preload',
+    'if a kernel has imported about this many modules, only one of its standby copies loads it in advance; 0: all do',
     ZERO_ALLOWED_BOUNDS,
   ],
   mostRestartMs: [300_000, 'longest backoff before restarting a process'],
-  devicesMs: [2_000, 'how long a cell waits for its GPUs before it yields'],
-  gpuParkMs: [30_000, 'timeout of parking or restoring a process, plus 1 s per 300 MB'],
+  devicesMs: [
+    2_000,
+    "how long a host waits for a cell's GPUs before it hands the cell back to the scheduler",
+  ],
+  gpuParkMs: [
+    30_000,
+    "timeout of moving a process's GPU memory to RAM or back, plus 1 s per 300 MB",
+  ],
   ...ASK_FOR_ROOM_OPTION,
-  resumeAloneMs: [60_000, 'time without a gateway after which suspended cells take free GPUs back'],
+  resumeAloneMs: [
+    60_000,
+    'time without a gateway after which a host resumes paused cells whose GPUs are free',
+  ],
 
   /** How long before its grace period ends an isolated host pauses a cell. */
   fenceMarginMs: 500,

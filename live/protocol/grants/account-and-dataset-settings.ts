@@ -42,7 +42,7 @@ export const ACCOUNTS_SCHEMA = z.strictObject({
     .enum(['system', 'claims', 'table'])
     .default('system')
     .describe(
-      'for users who are not in `users`: `system` (default), `claims`, or `table` for none',
+      'where users not in `accounts.users` get an account: `system` (default), `claims` of their OpenID login, or `table` for nowhere',
     ),
   domain: TEXT.optional().describe('with `example.org`, ann@example.org has the account `ann`'),
   claims: z
@@ -52,13 +52,15 @@ export const ACCOUNTS_SCHEMA = z.strictObject({
       groups: TEXT.optional(),
     })
     .prefault({})
-    .describe('names of the claims `uid` (`uidNumber`), `gid` (`gidNumber`) and `groups` (none)'),
+    .describe(
+      'the OpenID claims that hold `uid` (default `uidNumber`), `gid` (`gidNumber`) and `groups` (none)',
+    ),
   users: z
     .record(TEXT, z.union([ACCOUNT, NUMBERS]))
     .default({})
     .describe('by user: the name of an account, or `{"uid", "gid", "groups", "name"}`'),
   minUid: ID.min(MIN_KERNEL_UID).default(1000).describe('lower uids are refused (default 1000)'),
-  minGid: ID.default(1000).describe('lower groups are dropped (default 1000)'),
+  minGid: ID.default(1000).describe('kernels do not get groups with a lower gid (default 1000)'),
   systemGroups: z
     .array(ID)
     .default([100])
@@ -102,19 +104,24 @@ const ENVIRONMENT = z
       .min(0)
       .max(32)
       .default(1)
-      .describe('processes that each host keeps ready (default 1)'),
+      .describe('kernel processes that each host starts in advance (default 1)'),
   })
   .refine(({ image, python }) => (image ?? python) !== undefined, 'expected "image" or "python"');
 
 const DATASET = z.strictObject({
   path: PATH.describe('its directory, the same on all hosts'),
   writable: z.boolean().default(false).describe('containers may write in it'),
-  users: z.array(TEXT).optional().describe('who gets it; with no `groups` either, everybody'),
+  users: z
+    .array(TEXT)
+    .optional()
+    .describe('users who get the data set; without `users` and `groups`, everybody'),
   groups: z
     .array(z.union([ID, TEXT]))
     .optional()
     .describe('Unix groups whose members get it'),
-  variable: VARIABLE.optional().describe('a variable that is set to its place, such as `HF_HOME`'),
+  variable: VARIABLE.optional().describe(
+    "an environment variable that is set to the data set's path, such as `HF_HOME`",
+  ),
 });
 
 export const GRANT_SECTION_SCHEMAS = {

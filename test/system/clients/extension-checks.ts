@@ -338,12 +338,12 @@ export const EXTENSION_CHECKS: ExtensionCheck[] = [
   },
   {
     extension: 'jupyter-collaboration',
-    tested: 'left out: it would erase merged changes',
+    tested: 'not loaded: it would erase the edits that NotebookOS merges into a notebook',
     run: isLeftOut('@jupyter/docprovider-extension', 'real-time'),
   },
   {
     extension: 'jupyter-resource-usage',
-    tested: "left out: its figures would not be the kernels'",
+    tested: "not loaded: it would not show the kernels' usage",
     run: isLeftOut('@jupyter-server/resource-usage', 'it would show'),
   },
 ];

@@ -13,10 +13,10 @@ export function columnsPage(): string {
     ]),
     '## Reason codes',
     'The column `reason` of `cells.csv` says why a cell started when it did, or never ran.',
-    codeTable(DELAY_REASONS),
+    codeTable(DELAY_REASONS, 'What happened to the cell'),
     '## Refusal codes',
-    '`nbos explain` and `events.csv` use these codes to say why a host did not take a cell.',
-    codeTable(HOST_REFUSALS),
+    '`nbos explain` and `events.csv` use the refusal codes to say why a host did not take a cell.',
+    codeTable(HOST_REFUSALS, 'Why the host did not take the cell'),
   ]);
 }
 
@@ -33,12 +33,12 @@ function sharedMeaning(meaning: string): string {
   if (meaning.endsWith(': mean over completed cells'))
     return 'means over completed cells of the columns of [cells.csv](#cellscsv) that have these names without `_mean`';
   return meaning.replace(
-    /^(interactivity delay|task completion time), \d\dth percentile$/,
+    /^(wait for a cell to start|time from submission to reply), \d\dth percentile$/,
     '$1, percentiles',
   );
 }
 
-function codeTable(meanings: Readonly<Record<string, string>>): string {
+function codeTable(meanings: Readonly<Record<string, string>>, heading: string): string {
   const rows = Object.entries(meanings).map(([name, meaning]) => [code(name), meaning]);
-  return table(['Code', 'Meaning'], rows);
+  return table(['Code', heading], rows);
 }

@@ -84,7 +84,7 @@ export function librariesPage(cases: readonly LibraryCase[]): string {
         'Import name',
         'Classes that are restored',
         'Also restored',
-        'What keeps a kernel in its process',
+        'What keeps a kernel from hibernating or moving',
       ],
       rows,
     ),

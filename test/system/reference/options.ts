@@ -60,8 +60,8 @@ export function optionsPage(): string {
     'Policies override some defaults. Where `nbos up` without flags uses another value, the row ' +
       'gives both. `nbos config --effective` shows the values of a running gateway.',
     '## For operators',
-    'Most sites need no other options than these. Time slices, weights and priorities apply ' +
-      'under `shared`, the default on a GPU server, and under `fair`.',
+    'Most sites need only the options of this section. Time slices, weights and priorities apply ' +
+      'under the policies `shared` (the default on a GPU server) and `fair`.',
     ...Object.entries(COMMON_OPTIONS_BY_GOAL).flatMap(([heading, names]) =>
       section(heading, names),
     ),
@@ -69,7 +69,7 @@ export function optionsPage(): string {
     '`nbos config --all` also lists a few timeouts for very slow machines.',
     ...byGroup(others.filter((name) => !SIMULATOR_OPTIONS.has(name))),
     '## For the simulator only',
-    'A live site accepts these options, and warns that they have no effect.',
+    'A live site accepts the options of this section, but warns that they have no effect.',
     ...byGroup(others.filter((name) => SIMULATOR_OPTIONS.has(name))),
   ]);
 }

@@ -47,38 +47,42 @@ const JUPYTER: Descriptions = {
   'GET /api': { summary: 'API and gateway versions' },
   'GET /api/status': { summary: 'Activity of your kernels' },
   'GET /api/me': { summary: 'Your identity', query: ['permissions'] },
-  'POST /api/security/csp-report': { summary: "Take a browser's report, and drop it", status: 204 },
+  'POST /api/security/csp-report': {
+    summary: "Accept a browser's Content-Security-Policy report, and discard it",
+    status: 204,
+  },
   'GET /api/kernelspecs': {
-    summary: 'List kernelspecs, with your own in and above the directory `near`',
+    summary: 'List kernelspecs, including your own environments in and above the directory `near`',
     query: ['near'],
   },
   'GET /api/kernelspecs/{name}': { summary: 'One kernelspec' },
   'GET /kernelspecs/{name}/{file}': { summary: "A kernelspec's resource, such as its logo" },
   'GET /api/kernels': { summary: 'List kernels' },
   'POST /api/kernels': {
-    summary: "Start a kernel, or reclaim the notebook's",
+    summary: "Start a kernel, or get back the notebook's existing one",
     status: 201,
     body: kernels.CREATE_KERNEL_BODY,
   },
   'GET /api/kernels/{id}': { summary: 'One kernel' },
   'DELETE /api/kernels/{id}': {
     summary:
-      'Shut down; the state is retained unless `final` is given. Detached cells continue unless `stop` is given; with `gone` all cells of a notebook do. A kernel created with the same `successor` inherits `%gpus`',
+      "Shut a kernel down. `final` also deletes its variables. `stop` also stops cells marked to keep running. `gone` (the client has vanished) lets all of a notebook's cells continue. A new kernel with the same `successor` inherits `%gpus`",
     status: 204,
     query: ['final', 'stop', 'gone', 'successor'],
   },
   'POST /api/kernels/{id}/interrupt': {
-    summary: 'Interrupt; with `may_shut_down`, detached cells are spared if a shutdown follows',
+    summary:
+      'Interrupt a kernel; with `may_shut_down`, cells marked to keep running are spared if a shutdown follows',
     status: 204,
     query: ['may_shut_down'],
   },
   'POST /nbos/kernels/{id}/forward': {
-    summary: 'One step of a connection to a port of your own kernel',
+    summary: 'Open, read, write or close a forwarded connection to a port of your own kernel',
     body: admin.PORT_FORWARD_BODY,
   },
   'POST /nbos/kernels/join': {
     summary:
-      "The notebook's kernel, even if another client uses it; reopened or started if need be",
+      "Get a notebook's kernel, even if another client uses it; it is reopened or started if need be",
     status: 201,
     body: kernels.CREATE_KERNEL_BODY,
   },
@@ -92,7 +96,8 @@ const JUPYTER: Descriptions = {
     body: kernels.RENAME_NOTEBOOK_BODY,
   },
   'POST /api/kernels/{id}/restart': {
-    summary: 'Restart without variables; the state `restarting` means that it is still pending',
+    summary:
+      'Restart a kernel without its variables; the state `restarting` means that the restart is not finished',
   },
   'GET /api/kernels/{id}/channels': {
     summary:
@@ -128,7 +133,8 @@ const JUPYTER: Descriptions = {
     query: [...READ_QUERY, 'whole'],
   },
   'POST /api/contents/{path}': {
-    summary: 'Create or copy into a directory; `FILE/checkpoints[/ID]`, `FILE/trust`',
+    summary:
+      'Create or copy a file or folder in a directory; also serves `FILE/checkpoints[/ID]` and `FILE/trust`',
     status: 201,
     body: contents.NEW_FILE_BODY,
   },
@@ -143,7 +149,8 @@ const JUPYTER: Descriptions = {
     status: 204,
   },
   'GET /files/{path}': {
-    summary: 'A file of any size, or a `Range` of it; a browser shows pages in a sandbox',
+    summary:
+      'Download a file of any size, or a `Range` of it; a browser shows web pages in a sandbox',
     query: ['download', 'whole'],
   },
   'GET /nbos/archives/{path}': { summary: 'Download a directory as .tar.gz' },
@@ -162,7 +169,7 @@ const SYSTEM: Descriptions = {
     body: JOIN_REQUEST_SCHEMA,
   },
   'POST /nbos/hosts/{id}/drain': {
-    summary: 'Take out of service; kernels that a move would harm stay',
+    summary: 'Take a host out of service; kernels that would lose something by moving stay',
     returns: 'HostStatus',
   },
   'POST /nbos/hosts/{id}/enable': { summary: 'Return to service', returns: 'HostStatus' },
@@ -173,7 +180,7 @@ const SYSTEM: Descriptions = {
     body: admin.INJECT_FAULT_BODY,
   },
   'POST /nbos/workspace': {
-    summary: 'Ask which hosts see a marker file',
+    summary: 'Test which hosts share the workspace, by having them look for a marker file',
     returns: 'HostSight[]',
     body: admin.WORKSPACE_MARKER_BODY,
   },
@@ -187,24 +194,26 @@ const SYSTEM: Descriptions = {
   },
   'POST /nbos/resume-renting': { summary: 'Rent machines again after repeated failures' },
   'POST /nbos/drain': { summary: 'Refuse new kernels and wait for running cells' },
-  'GET /nbos/journal': { summary: 'The whole journal, as NDJSON' },
+  'GET /nbos/journal': { summary: "The scheduler's whole journal of events, as NDJSON" },
   'GET /nbos/stream': {
     summary: "The journal as server-sent events, without other users' names",
     query: ['from'],
   },
   'GET /nbos/parts': { summary: "List the journal's parts, oldest first" },
-  'GET /nbos/parts/{part}': { summary: 'One part, as NDJSON' },
+  'GET /nbos/parts/{part}': { summary: "One part of the scheduler's journal, as NDJSON" },
 };
 
 const KERNELS: Descriptions = {
-  'GET /nbos/kernels': { summary: 'Ids of all kernels, including retained ones' },
+  'GET /nbos/kernels': {
+    summary: 'Ids of all kernels, including closed ones whose variables are kept',
+  },
   'GET /nbos/kernels/{id}/cells': { summary: 'Recent cells', returns: 'CellRecord[]' },
   'GET /nbos/kernels/{id}/cells/{message}': {
     summary: "A cell's nbformat outputs, by message id or `last`",
   },
   'GET /nbos/kernels/{id}/log': { summary: 'Recent outputs as text' },
   'POST /nbos/kernels/{id}/migrate': {
-    summary: 'Move a replica; 409 if refused',
+    summary: 'Move a copy of the kernel to another host; 409 if refused',
     returns: 'MigrateAnswer',
     body: admin.MIGRATE_BODY,
   },
@@ -215,7 +224,7 @@ const KERNELS: Descriptions = {
   },
   'POST /nbos/kernels/{id}/sleep': {
     summary:
-      "Hibernate; 409 if refused. With `Prefer: respond-async`, 202 at once, and the kernel's `hibernation` in the status has the progress. Otherwise it waits",
+      "Hibernate a kernel, and wait for that; 409 if refused. With `Prefer: respond-async`, returns 202 at once; the kernel's status shows the progress in `hibernation`",
     status: 204,
     body: admin.HIBERNATE_BODY,
   },
@@ -227,11 +236,12 @@ const KERNELS: Descriptions = {
     body: admin.IDLE_BATCH_BODY,
   },
   'POST /nbos/kernels/{id}/stop-waiting': {
-    summary: 'Continue a kernel that waits for its host from the older copy in the store',
+    summary:
+      "Stop waiting for a kernel's lost host, and continue from the older variables in the store",
     returns: 'RecoverAnswer',
   },
   'POST /nbos/kernels/{id}/recover': {
-    summary: 'Recover from a replica or from `store`',
+    summary: 'Recover a kernel from a surviving replica or from the store',
     returns: 'RecoverAnswer',
     body: admin.RECOVER_BODY,
   },
@@ -287,12 +297,12 @@ const USERS: Descriptions = {
     body: usage.CHANGE_QUOTA_BODY,
   },
   'GET /nbos/machine': {
-    summary: "An `id` of the gateway's machine, by which `nbos run` knows that it runs there",
+    summary: "An `id` by which `nbos run` tells whether it is on the gateway's machine",
   },
   'GET /nbos/jobs': { summary: 'List jobs', returns: 'JobStatus[]' },
   'POST /nbos/jobs': {
     summary:
-      'Submit a job; `folder` is the inode and birth time of `cwd` on the client, for a note if the hosts have another',
+      "Submit a job; `folder` (inode and birth time of the client's `cwd`) lets the server warn if its directory is a different one",
     query: ['folder'],
     status: 201,
     returns: 'JobStatus',
@@ -307,7 +317,10 @@ const USERS: Descriptions = {
   },
   'POST /nbos/jobs/{id}/interrupt': { summary: 'Send SIGINT to a job', returns: 'JobStatus' },
   'POST /nbos/jobs/{id}/cancel': { summary: 'Cancel a job', returns: 'JobStatus' },
-  'POST /nbos/jobs/{id}/release': { summary: 'Let a job from a backup run', returns: 'JobStatus' },
+  'POST /nbos/jobs/{id}/release': {
+    summary: 'Start a job that was put on hold when a backup was restored',
+    returns: 'JobStatus',
+  },
   'POST /nbos/jobs/{id}/input': {
     summary: 'Send input to your job; repeat it until the answer has `taken: true`',
     body: JOB_INPUT_BODY,
@@ -321,12 +334,15 @@ const USERS: Descriptions = {
   'DELETE /nbos/secrets/{name}': { summary: 'Remove a secret', status: 204 },
   'GET /nbos/sign-in': { summary: 'Start an OpenID login', status: 303 },
   'POST /nbos/login': {
-    summary: 'A sign-in link for a proved Unix account',
+    summary: 'Get a sign-in link by proving that you own a Unix account',
     body: LOGIN_REQUEST_SCHEMA,
   },
   'GET /nbos/sign-in/callback': { summary: 'Finish an OpenID login', status: 303 },
-  'GET /nbos/account': { summary: 'Token form for OpenID users' },
-  'POST /nbos/account': { summary: 'Submit that form', body: 'application/x-www-form-urlencoded' },
+  'GET /nbos/account': { summary: 'The form in which OpenID users manage their tokens' },
+  'POST /nbos/account': {
+    summary: 'Submit the token form',
+    body: 'application/x-www-form-urlencoded',
+  },
 };
 
 const REPLAYS: Descriptions = {
@@ -337,7 +353,10 @@ const REPLAYS: Descriptions = {
     returns: 'Workload',
     body: workloads.START_WORKLOAD_BODY,
   },
-  'GET /nbos/workloads/{name}': { summary: 'One replay, with its rows', returns: 'Workload' },
+  'GET /nbos/workloads/{name}': {
+    summary: 'One replay, with the timeline of each session',
+    returns: 'Workload',
+  },
   'GET /nbos/workloads/{name}/files/{file}': {
     summary: "Download a finished replay's report or one of its CSV files",
   },
@@ -370,9 +389,9 @@ const REPLAYS: Descriptions = {
 };
 
 const DASHBOARD: Descriptions = {
-  'GET /': { summary: 'The dashboard; instructions for other clients' },
+  'GET /': { summary: 'The dashboard, or instructions for clients other than browsers' },
   'GET /favicon.ico': { summary: 'No icon', status: 204 },
-  'GET /web/page.js': { summary: 'Script' },
+  'GET /web/page.js': { summary: "The dashboard's script" },
   'GET /web/worker.js': { summary: 'Web worker' },
   'GET /web/page.css': { summary: 'Style sheet' },
   'GET /web/policy.js': { summary: "The operator's own policy, if any" },
@@ -382,7 +401,7 @@ const LAB: Descriptions = {
   ...Object.fromEntries(
     LAB_PAGE_ROUTE_PATHS.map((path) => path.replaceAll(/:(\w+)(\{.*\})?/g, '{$1}')).map((path) => [
       `GET ${path}`,
-      { summary: 'The page' },
+      { summary: "JupyterLab's page" },
     ]),
   ),
   'GET /logout': { summary: 'A page with a button that signs out' },
@@ -396,8 +415,11 @@ const LAB: Descriptions = {
   'GET /lab/static/{file}': { summary: "JupyterLab's files" },
   'GET /lab/extensions/{file}': { summary: "The files of the operator's extensions" },
   'GET /lab/api/themes/{file}': { summary: 'The files of themes' },
-  'GET /lab/api/settings': { summary: 'All schemas, with your settings', query: ['ids_only'] },
-  'GET /lab/api/settings/{id}': { summary: 'The same for one plugin' },
+  'GET /lab/api/settings': {
+    summary: 'The schemas of all JupyterLab plugins, with your settings',
+    query: ['ids_only'],
+  },
+  'GET /lab/api/settings/{id}': { summary: "One plugin's schema, with your settings" },
   'PUT /lab/api/settings/{id}': {
     summary: 'Save your settings',
     status: 204,
@@ -405,18 +427,26 @@ const LAB: Descriptions = {
   },
   'GET /lab/api/workspaces': { summary: 'Your workspaces' },
   'GET /lab/api/workspaces/{id}': { summary: 'One workspace' },
-  'PUT /lab/api/workspaces/{id}': { summary: 'Save it', status: 204, body: LAB_WORKSPACE_SCHEMA },
-  'DELETE /lab/api/workspaces/{id}': { summary: 'Delete it', status: 204 },
+  'PUT /lab/api/workspaces/{id}': {
+    summary: 'Save a workspace',
+    status: 204,
+    body: LAB_WORKSPACE_SCHEMA,
+  },
+  'DELETE /lab/api/workspaces/{id}': { summary: 'Delete a workspace', status: 204 },
   'GET /lab/api/translations': { summary: 'The installed language packs' },
-  'GET /lab/api/translations/{locale}': { summary: 'The texts of one' },
-  'GET /api/config/{section}': { summary: 'Empty' },
+  'GET /lab/api/translations/{locale}': { summary: "One language pack's texts" },
+  'GET /api/config/{section}': { summary: 'Always an empty configuration' },
   'GET /api/nbconvert': { summary: 'The formats for exports' },
   'GET /nbconvert/{format}/{path}': {
     summary: 'Export a notebook',
     query: ['download', 'sanitize_html'],
   },
   'GET /git-pull': { summary: 'Ask to confirm an nbgitpuller link', query: COURSE_QUERY },
-  'POST /git-pull': { summary: 'Fetch or update its repository', query: COURSE_QUERY, status: 303 },
+  'POST /git-pull': {
+    summary: 'Fetch or update the repository of an nbgitpuller link',
+    query: COURSE_QUERY,
+    status: 303,
+  },
   'GET /hub/user-redirect/git-pull': { summary: 'As `/git-pull`', query: COURSE_QUERY },
   'POST /hub/user-redirect/git-pull': {
     summary: 'As `/git-pull`',
@@ -434,13 +464,14 @@ const LAB: Descriptions = {
     status: 307,
   },
   'GET /nbos/apps/ticket': {
-    summary: "Carry a browser's login over to that origin",
+    summary: "Carry a browser's login over to the origin of users' web apps",
     query: ['state', 'path'],
     status: 303,
   },
   'GET /lsp/status': { summary: 'Your language servers, if jupyterlab-lsp is installed' },
   'GET /nbos/extensions': {
-    summary: 'Why extensions do not work. Paths without a route go to your extension server',
+    summary:
+      'Why your Jupyter server extensions do not work, if so. Paths without a route go to the server that runs them',
   },
   'GET /api/terminals': { summary: 'Your terminals' },
   'POST /api/terminals': {
@@ -448,14 +479,18 @@ const LAB: Descriptions = {
     body: NEW_TERMINAL_BODY,
   },
   'GET /api/terminals/{name}': { summary: 'One terminal' },
-  'DELETE /api/terminals/{name}': { summary: 'End it', status: 204 },
+  'DELETE /api/terminals/{name}': { summary: 'End a terminal', status: 204 },
   'GET /nbos/trash': { summary: 'Your deleted files and directories' },
   'POST /nbos/trust': {
-    summary: 'Trust the notebook with the SHA-256 `to`, unless `from` names an untrusted version',
+    summary:
+      'Trust the notebook version whose SHA-256 is `to`, provided that the version `from`, if given, is trusted',
     body: contents.TRUST_NOTEBOOK_BODY,
     status: 204,
   },
-  'POST /nbos/trash/restore': { summary: 'Put one of them back', body: contents.RENAME_FILE_BODY },
+  'POST /nbos/trash/restore': {
+    summary: 'Restore a deleted file or directory',
+    body: contents.RENAME_FILE_BODY,
+  },
   'DELETE /nbos/trash': { summary: 'Empty your trash', status: 204 },
 };
 

@@ -23,7 +23,10 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
       '`run.json`',
       'options, seed and trace of a run and its [CSV files](columns.md); written last',
     ],
-    'experiments/matrix/plan.ts': ['`runs/KEY/`', "what a run's key is computed from"],
+    'experiments/matrix/plan.ts': [
+      '`runs/KEY/`',
+      "the inputs of the hash that identifies an experiment's run",
+    ],
     'experiments/store/result-store.ts': [
       '`result.json`',
       'the measures of one run of an experiment',
@@ -35,7 +38,7 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
     'experiments/report/report-index.ts': ['`report.json`', 'index of tables and figures'],
     'experiments/report/comparison-index.ts': [
       '`compare.json`',
-      'index of a comparison up to 0.8.0; only read',
+      'index of a comparison from release 0.8.0 or earlier; read, but not written',
     ],
     'core/record/journal.ts': [
       'journal',
@@ -47,7 +50,7 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
     'live/site/cluster-file.ts': ['`cluster.json`', 'hosts, ports and options'],
     'live/doctor/gpu/measured-costs.ts': [
       '`gpu-costs.json`',
-      'times and speeds that the doctor has measured',
+      'times and speeds that `nbos doctor --gpu` has measured',
     ],
     'live/gateway/users/user-tokens.ts': [
       '`keys/tokens.json`',
@@ -55,11 +58,17 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
     ],
     'live/protocol/keys/invitation-list.ts': [
       '`keys/invitations/ID`',
-      'the times of an invitation',
+      'when an invitation for hosts was made and expires',
     ],
-    'live/protocol/keys/keys.ts': ['key files in `keys/`', 'CURVE keys'],
+    'live/protocol/keys/keys.ts': [
+      'key files in `keys/`',
+      'ZeroMQ CURVE keys for the links between gateway and hosts',
+    ],
     'live/protocol/keys/host-keys.ts': ['`ID.keys`, `gateway.keys`', 'keys for another machine'],
-    'live/gateway/state-file.ts': ['`gateway/*.json`', 'common version check of the next six'],
+    'live/gateway/state-file.ts': [
+      '`gateway/*.json`',
+      "the version check that the gateway's JSON state files share",
+    ],
     'live/gateway/control/kernel-actions/last-known-hosts.ts': [
       '`gateway/kernel-hosts.json`',
       'the hosts of each kernel that has variables',
@@ -108,7 +117,7 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
     ],
     'live/gateway/control/delivery/stored-cells.ts': [
       '`gateway/unseen-outputs/`',
-      'cells whose outputs no notebook may have yet',
+      'cell outputs that may not be saved in any notebook yet',
     ],
     'live/gateway/jobs/job-log.ts': ['`gateway/job-logs/ID/`', "a job's output, as NDJSON"],
     'live/gateway/control/kernels/deleted-kernels.ts': [
@@ -124,7 +133,7 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
     'live/agent/stored-agent-state.ts': ['`agent.json`', 'addresses of this host and its peers'],
     'live/agent/gpu-trials/stored-verdicts.ts': [
       '`parking-trials.json`',
-      'whether parking works on this host',
+      'whether this host can move GPU memory to RAM',
     ],
     'cli/live/serve/joined-host-arguments.ts': [
       '`joined/joined.json`',
@@ -132,14 +141,17 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
     ],
     'live/agent/links/gateway-voter.ts': [
       '`gateway-state.json`',
-      "a voter's copy of gateway state",
+      "the gateway's state, copied to a host that votes on the active gateway",
     ],
     'core/raft/log/entry.ts': ['Raft entry', 'entries and snapshots in the LevelDB `log/`'],
     'live/agent/raft/disk-full-overflow-file.ts': [
       '`log/overflow`',
-      'writes that found the disk full',
+      'Raft log entries written while the disk was full',
     ],
-    'live/agent/raft/identity.ts': ['Raft identity', "a replica's membership"],
+    'live/agent/raft/identity.ts': [
+      'Raft identity',
+      "which member of its kernel's Raft group a replica is",
+    ],
     'live/protocol/log/entries.ts': ['kernel log entry', 'cells and state changes'],
     'live/protocol/log/undo-history-format.ts': [
       'undo history',
