@@ -239,7 +239,7 @@ export class WaitQueue {
     serve: (execution: Execution, group: WaitClass) => StartAttemptResult,
     strict: boolean,
     before: Execution | null = null,
-    isClosed: (group: WaitClass) => boolean = () => false,
+    isClosed: (group: WaitClass) => boolean | undefined = () => false,
   ): void {
     for (const group of this.classes.values()) {
       group.cursor = group.head;

@@ -1,6 +1,7 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { PartialConfig } from '../../core/config/options.ts';
+import { WaitQueue } from '../../core/state/wait-queue.ts';
 import { DAY_MS, HOUR_MS, MINUTE_MS, play, traceOf } from './fair-share-kit.ts';
 
 const ONE_GPU: PartialConfig = {
@@ -60,6 +61,31 @@ test('users with many long cells are not suspended every hour for each of them',
   const suspensions = cells.reduce((sum, each) => sum + each.suspensions, 0);
   assert.is(cells.length, users.length);
   assert.ok(suspensions < 500, `${suspensions} suspensions`);
+});
+
+test('GPUs that are kept for a large cell do not make every event try the whole queue', () => {
+  const small = Array.from({ length: 200 }, (_, at) => ({
+    user: 'ann',
+    gpus: 1,
+    cells: [[MINUTE_MS, HOUR_MS + at * MINUTE_MS]] as const,
+  }));
+  const large = { user: 'bob', gpus: 8, cells: [[10 * MINUTE_MS, HOUR_MS]] as const };
+  const { pass } = WaitQueue.prototype;
+  let tries = 0;
+  WaitQueue.prototype.pass = function (mayServe, serve, ...rest) {
+    const counted: typeof serve = (...given) => {
+      tries++;
+      return serve(...given);
+    };
+    pass.call(this, mayServe, counted, ...rest);
+  };
+  try {
+    const config = { ...ONE_GPU, gpusPerHost: 8, maxSubscriptionRatio: 1_000, unparkableShare: 1 };
+    assert.is(play(traceOf([...small, large]), config, { check: false }).cells.length, 201);
+  } finally {
+    WaitQueue.prototype.pass = pass;
+  }
+  assert.ok(tries < 5_000, `${tries} tries`);
 });
 
 test.run();
