@@ -9,7 +9,6 @@ import { DURATION_FORMAT_HINT } from '../../core/config/duration.ts';
 import { PLACEMENTS } from '../../core/placements/index.ts';
 import { POLICIES } from '../../core/policies/index.ts';
 import { JOURNAL_FILE } from '../../core/record/journal.ts';
-import type { RunReproductionInfo } from '../../experiments/run/perform-run.ts';
 import { INTERNAL_OPTIONS } from '../../live/site/internal-options.ts';
 import { COMMON_OPTIONS_BY_GOAL } from '../../live/site/options-by-operator-goal.ts';
 import { buildRunConfig, resolvePolicy } from '../../sim/policy-file.ts';
@@ -36,12 +35,14 @@ import { clusterOptionsForTrace, recordedServersNote } from '../trace/recorded-c
 import { loadTraceFromSpec, traceSpecFromFlags } from '../trace/trace-spec.ts';
 import { explainSimulatedCell } from './explain.ts';
 import type { Explanation } from './explanation.ts';
+import { runSourceOf } from './repeat-run.ts';
 
 /** `nbos simulate`: runs one trace under one policy, and prints a summary. */
 export async function runSimulateCommand(given: ParsedArguments): Promise<void> {
   const name = requireString(given, 'policy');
   const layers = await configLayersFromFlags(given);
-  const { policy: named, hash, file } = await resolvePolicy(name, ...layers);
+  const resolved = await resolvePolicy(name, ...layers);
+  const named = resolved.policy;
   buildRunConfig(named, ...layers);
   const source = traceSpecFromFlags(given, requireString(given, 'trace'));
   const loaded = await loadTraceFromSpec(given, source);
@@ -60,14 +61,6 @@ export async function runSimulateCommand(given: ParsedArguments): Promise<void> 
   if (name === AUTO_POLICY_DESCRIPTION.name)
     printNote(given, `note: ${autoPolicyChoiceText(policy.name)}`);
   const config = buildRunConfig(policy, options);
-  const repeated: RunReproductionInfo = {
-    trace: source,
-    seed: config.seed,
-    resample: false,
-    policy: file ?? policy.name,
-    policyHash: hash,
-    options,
-  };
   const progress = startProgressBar(policy.name, {
     unit: 'cells',
     quiet: isFlagSet(given, 'quiet'),
@@ -83,7 +76,7 @@ export async function runSimulateCommand(given: ParsedArguments): Promise<void> 
       reports: requestedReports(given),
       replace: isFlagSet(given, 'replace'),
       check: isFlagSet(given, 'check'),
-      provenance: { source: repeated },
+      provenance: { source: runSourceOf(source, { ...resolved, policy }, config, options) },
       importNotes: notes,
       onProgress: progress.update,
       onWarning: (warning) => {

@@ -135,6 +135,7 @@ function addStep(program: CommandParser): void {
         { default: 'batch-fcfs' },
       ),
       ...runFlags,
+      out: stringOption("output folder for the run, with its CSV files and your program's answers"),
       ...TRACE_SAMPLING_FLAGS,
       ...TRACE_FLAGS,
     },

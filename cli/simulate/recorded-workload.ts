@@ -34,6 +34,9 @@ import { readRun } from '../../traces/runs/run-folder.ts';
 import { type ParsedArguments, printNote } from '../arguments.ts';
 import { loadRunTrace, parseRunSource } from './repeat-run.ts';
 
+export const NO_WHAT_IF_FOR_PROGRAM =
+  'a what-if cannot use the program that decided in this run, because its stored answers fit no other run. Choose another policy, or run nbos step again';
+
 /**
  * Loads a recorded workload as a trace. Without `from`, reads the running system's journal. `from`
  * may be a journal file, a gateway's journal folder, or the folder of a live or simulated run.
@@ -117,13 +120,14 @@ export async function loadSimulatedWhatIfBasis(
 ): Promise<WhatIfBasis> {
   const record = readRun(folder);
   const source = parseRunSource(record['source']);
-  const policy = source?.policy ?? String(record['policy']);
+  const policy = source && !source.program ? source.policy : String(record['policy']);
   const config = resolveRecordedConfig(record['config'] as PartialConfig);
   const options = source?.options ?? nonDefaultOptions(config, POLICIES[policy]);
   const history = await readHistoryFromReports(folder);
   const about = { policy, epochMs: history.epochMs, recorded: history.summary };
   const trace = source ? await loadRunTrace(given, record, source) : 'it names no trace';
-  if (typeof trace !== 'string') return { trace, options, ...about };
+  if (typeof trace !== 'string')
+    return { trace, options, ...about, ...(source?.program && { note: NO_WHAT_IF_FOR_PROGRAM }) };
   const workload = recordedWorkToTrace(mergeRecordings([history]), folder);
   if (workload === undefined)
     throw new NbosError(

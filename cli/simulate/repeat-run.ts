@@ -13,7 +13,7 @@ import type { HistoryFromReports } from '../../experiments/fidelity/run-history.
 import type { RunReproductionInfo } from '../../experiments/run/perform-run.ts';
 import { SimulationEngine } from '../../sim/engine.ts';
 import { fitToCluster } from '../../sim/fit-to-cluster.ts';
-import { buildRunConfig, resolvePolicy } from '../../sim/policy-file.ts';
+import { buildRunConfig, type ResolvedPolicy, resolvePolicy } from '../../sim/policy-file.ts';
 import { traceHash } from '../../traces/native/columns-file-format.ts';
 import { ImportNoteList } from '../../traces/native/import-notes.ts';
 import type { Trace } from '../../traces/native/trace.ts';
@@ -23,10 +23,29 @@ import { dropRemovedOptionsAndWarn } from '../../util/config/removed-options.ts'
 import { getString, isFlagSet, type ParsedArguments } from '../arguments.ts';
 import { startProgressBar } from '../text/progress.ts';
 import { loadTraceFromSpec } from '../trace/trace-spec.ts';
+import type { Decision } from './step/answers.ts';
+import { ProgramPolicy, programPolicyName } from './step/program-policy.ts';
+import { readStoredAnswers } from './step/stored-answers.ts';
 
 const SLICE = 20_000;
 
-/** The inputs needed to simulate a finished run again. */
+/** The field `source` of run.json, which says where the run's trace and policy came from. */
+export interface RunSource extends RunReproductionInfo {
+  /** Present if a program of `nbos step` made decisions. `decide` lists those that it asked for. */
+  readonly program?: { readonly decide?: readonly Decision[] | undefined };
+}
+
+/** Makes the field `source` of run.json for a run that is started from the command line. */
+export function runSourceOf(
+  trace: RunSource['trace'],
+  { policy, hash, file }: ResolvedPolicy,
+  { seed }: Config,
+  options: PartialConfig,
+): RunSource {
+  return { trace, seed, resample: false, policy: file ?? policy.name, policyHash: hash, options };
+}
+
+/** The inputs needed to simulate a finished run once more. */
 export interface RepeatableRun {
   readonly trace: Trace;
   readonly policy: Policy;
@@ -44,8 +63,11 @@ export async function loadRepeatableRun(
   const source = parseRunSource(record['source']);
   if (source === undefined) return 'its run.json does not name its trace and policy';
   try {
-    const { policy, hash } = await resolvePolicy(source.policy);
+    const { policy: base, hash } = await resolvePolicy(source.policy);
     if (hash !== source.policyHash) return `${source.policy} has changed since the run`;
+    const program =
+      source.program && new ProgramPolicy(readStoredAnswers(folder), source.program.decide);
+    const policy = program?.extend(base, programPolicyName(base)) ?? base;
     const stored = dropRemovedOptionsAndWarn(folder, record['config'] as object);
     const config = buildRunConfig(policy, LEGACY_OPTION_VALUES, stored as PartialConfig);
     const whole = await loadRunTrace(given, record, source);
@@ -53,7 +75,7 @@ export async function loadRepeatableRun(
     // Drop or resize sessions that are too large for the cluster, as the original run did, so that
     // session indices match those of that run.
     const trace = fitToCluster(whole, policy, config, new ImportNoteList());
-    return { trace, policy, policyName: source.policy, config };
+    return { trace, policy, policyName: program ? policy.name : source.policy, config };
   } catch (error) {
     if (!(error instanceof NbosError) || error.code === 'interrupted') throw error;
     return `its policy cannot be loaded (${error.message})`;
@@ -86,15 +108,13 @@ export async function loadRunTrace(
 }
 
 /**
- * Parses the field `source` of run.json, which says where the run's trace and policy came from.
- * Returns undefined if either was an in-memory object, and so cannot be loaded again.
+ * Parses the field `source` of run.json. Returns undefined if the trace or the policy was an
+ * in-memory object, and so cannot be loaded again.
  */
-export function parseRunSource(value: unknown): RunReproductionInfo | undefined {
-  const source = value as Partial<RunReproductionInfo> | undefined;
+export function parseRunSource(value: unknown): RunSource | undefined {
+  const source = value as Partial<RunSource> | undefined;
   const isAtHand = source?.trace === undefined || 'atHand' in source.trace;
-  return !isAtHand && typeof source?.policy === 'string'
-    ? (source as RunReproductionInfo)
-    : undefined;
+  return !isAtHand && typeof source?.policy === 'string' ? (source as RunSource) : undefined;
 }
 
 /** What the caller wants to observe while a finished run is simulated again. */

@@ -29,6 +29,8 @@ export interface OutputOptions {
   readonly replace?: boolean;
   /** extra fields for run.json that describe how to repeat the run */
   readonly provenance?: Readonly<Record<string, unknown>>;
+  /** Opens one more file in the run's folder, which is closed together with the reports. */
+  readonly openExtraFile?: (folder: RunFolder) => { close(): void };
 }
 
 /** Writes one run's reports to its output folder. Does nothing if the option `out` is not set. */
@@ -38,7 +40,7 @@ export class SimulationReportWriter {
   private config: Config;
   private readonly wanted: ReadonlySet<ReportName>;
   private readonly folder: RunFolder | undefined;
-  private streams: CsvWriter[] = [];
+  private streams: { close(): void }[] = [];
 
   /** @throws NbosError file-exists, file-unwritable */
   constructor(options: OutputOptions) {
@@ -62,7 +64,8 @@ export class SimulationReportWriter {
     const gpuRows = this.csv('gpus.csv');
     const gpus =
       gpuRows && new GpuUsageSampler((row) => gpuRows.row(row), config.timelineMs, traceEndMs);
-    this.streams = [cells, events, rows, gpuRows].filter((writer) => writer !== undefined);
+    const extra = this.folder && this.options.openExtraFile?.(this.folder);
+    this.streams = [cells, events, rows, gpuRows, extra].filter((writer) => writer !== undefined);
     const timeline =
       rows && new TimelineWriter(rows, config.timelineMs, oracle, traceEndMs, config.timelineRows);
     return { cells, events, timeline, gpus };

@@ -1,5 +1,5 @@
 import { spawnSync } from 'node:child_process';
-import { readFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
@@ -11,6 +11,8 @@ import { PROJECT_ROOT, testWithPart } from '../support/skip.ts';
 import { put, scratchFolder } from '../traces/scratch.ts';
 
 const folder = scratchFolder();
+mkdirSync(join(folder, 'node_modules'));
+symlinkSync(PROJECT_ROOT, join(folder, 'node_modules/notebookos'));
 const NBOS = [process.execPath, PROGRAM];
 const missing = spawnSync('python3', ['--version']).status === 0 ? '' : 'python3 is not installed';
 
@@ -71,8 +73,7 @@ function simulated(...words: string[]): Record<string, unknown> {
 function leastLeftFile(): string {
   const manual = readFileSync(join(PROJECT_ROOT, 'docs/policies.md'), 'utf8');
   const [, code] = /### Preempting for a new job.*?```js\n(.*?)```/s.exec(manual)!;
-  const policies = join(PROJECT_ROOT, 'dist/core/policies/index.js');
-  return put(join(folder, 'least-left.mjs'), `import { POLICIES } from '${policies}';\n${code}`);
+  return put(join(folder, 'least-left.mjs'), code!);
 }
 
 test('a policy preempts at once when a job arrives, and its preemptions are counted', () => {
@@ -83,18 +84,29 @@ test('a policy preempts at once when a job arrives, and its preemptions are coun
 
 testWithPart(test, missing, 'shortest_first.py equals the built-in order', () => {
   const example = join(PROJECT_ROOT, 'experiments/examples/shortest_first.py');
-  const builtIn = simulated(...crowded, '--policy', 'batch-fcfs', '--set', 'queueOrder=sjf');
-  assert.equal(jsonOf(['python3', example, ...NBOS, 'step', '--fixed', ...crowded]), builtIn);
+  const sjf = [...crowded, '--policy', 'batch-fcfs', '--set', 'queueOrder=sjf'];
+  const step = ['python3', example, ...NBOS, 'step', '--fixed', ...crowded];
+  const policy = 'program-on-batch-fcfs';
+  const builtIn = simulated(...sjf, 'starvationMs=0');
+  assert.equal(jsonOf(step), { ...builtIn, policy });
+  assert.equal(jsonOf([...step, '--set', 'starvationMs=5min']), { ...simulated(...sjf), policy });
   const inOrder = simulated(...crowded, '--policy', 'batch-fcfs');
   assert.ok(Number(builtIn['delay_mean_ms']) < Number(inOrder['delay_mean_ms']));
 });
 
 testWithPart(test, missing, 'a program in Python preempts as the same policy in a file', () => {
   const inFile = simulated(...crowded, '--policy', leastLeftFile());
-  const words = ['step', '--fixed', ...crowded, '--set', 'starvationMs=0'];
+  const words = ['step', '--fixed', ...crowded];
   const inPython = jsonOf(['python3', '-c', LEAST_LEFT, ...NBOS, ...words]);
   assert.ok(inPython.suspensions > 20, `${inPython.suspensions}`);
   assert.equal({ ...inPython, policy: 'least-left' }, inFile);
+});
+
+test("the manual's policy file preempts no job of another partition", async () => {
+  const { default: policy } = await import(leastLeftFile());
+  const job = { id: 1, partition: 'dev', expectedMs: 1, servedMs: 0, gpuMillis: 1000 };
+  const running = [{ ...job, id: 2, partition: 'train', expectedMs: 9 }];
+  assert.equal(policy.onArrival(job, { running }), []);
 });
 
 test('nbos step names the step of an answer that it cannot follow', () => {

@@ -21,6 +21,8 @@ import { COLUMNS_FROM_VERSION_1, RETIRED_COLUMNS, upgradeRunMetadataV1 } from '.
  * The metadata file of a run's result folder. It is written last, so it marks the run as finished.
  */
 export const RUN_FILE = 'run.json';
+/** The answers of the program that decided in a run of `nbos step`. */
+export const ANSWERS_FILE = 'answers.ndjson';
 export const RUN_FORMAT = 'nbos-run';
 /**
  * Format version of run folders. Since version 2, the GPU-hour and cost totals cover the time until
@@ -138,7 +140,7 @@ export class RunFolder {
   }
 }
 
-const OTHER_FILES = new Set([RUN_FILE, 'report.html', 'journal.ndjson', 'figures']);
+const OTHER_FILES = new Set([RUN_FILE, ANSWERS_FILE, 'report.html', 'journal.ndjson', 'figures']);
 
 function isOfRun(name: string): boolean {
   const base = name.replace(/\.tmp-\d+-\d+$/, '');

@@ -1,5 +1,6 @@
 import { readSync, writeSync } from 'node:fs';
 import { NbosError } from '../../../core/errors.ts';
+import type { Program } from './program-policy.ts';
 
 /** Lines to and from the program of `nbos step`. The scheduler cannot await, so they block. */
 
@@ -8,12 +9,23 @@ const MAX_ANSWER_CHARS = 2 ** 24;
 const READ_BYTES = 2 ** 16;
 const HINT = 'Answer each step with one line of JSON.';
 
+/** The program that reads our standard output and writes our standard input. */
+export function pipedProgram(): Program {
+  const input = inputLines();
+  return {
+    ask(question) {
+      sendLine(question());
+      return input.next().value;
+    },
+  };
+}
+
 export function sendLine(text: string): void {
   const bytes = Buffer.from(`${text}\n`);
   for (let at = 0; at < bytes.length;) at += blocking(() => writeSync(1, bytes, at));
 }
 
-export function* inputLines(): Generator<string, undefined> {
+function* inputLines(): Generator<string, undefined> {
   const buffer = Buffer.alloc(READ_BYTES);
   let rest = '';
   while (rest.length <= MAX_ANSWER_CHARS) {

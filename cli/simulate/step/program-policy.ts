@@ -14,11 +14,21 @@ import {
   victimsIn,
 } from './answers.ts';
 import { ClusterChanges } from './cluster-changes.ts';
-import { sendLine } from './pipe.ts';
 
 const MAX_WAITING = 100;
 /** Whole views leave out what a real scheduler would not know, and what they have never had. */
 const NOT_IN_WHOLE_VIEWS = new Set(['expectedMs', 'expectedPeakMb', 'job']);
+
+/** The source of the answers: a running program, or the answers that a run has stored. */
+export interface Program {
+  /** Returns the answer, or undefined if there are no more. `question` makes the line to send. */
+  ask(question: () => string): string | undefined;
+}
+
+/** The policy name of a run in which a program made some of the decisions of `base`. */
+export function programPolicyName(base: Policy): string {
+  return `program-on-${base.name}`;
+}
 
 /** Ends a simulation at its first question, so that it can begin again with these decisions. */
 export class DecisionsChosen extends Error {
@@ -31,23 +41,26 @@ export class DecisionsChosen extends Error {
 }
 
 /**
- * Asks the program of `nbos step` for decisions. A program that `hasChosen` them is sent only what
+ * Asks the program of `nbos step` for decisions. A program that has `chosen` them is sent only what
  * has changed, and any other the whole cluster in each line.
  */
 export class ProgramPolicy {
-  readonly #input: Iterator<string, undefined>;
+  readonly #program: Program;
+  readonly #chosen: readonly Decision[] | undefined;
   readonly #changes: ClusterChanges | undefined;
   readonly #completed: (CellOutcome & { id?: number })[] = [];
   readonly #ranks = new Map<number, number>();
   #step = 0;
 
-  constructor(input: Iterator<string, undefined>, hasChosen: boolean) {
-    this.#input = input;
-    this.#changes = hasChosen ? new ClusterChanges() : undefined;
+  constructor(program: Program, chosen: readonly Decision[] | undefined) {
+    this.#program = program;
+    this.#chosen = chosen;
+    this.#changes = chosen && new ClusterChanges();
   }
 
-  /** The policy `base`, with the program's answers in place of its `decisions`. */
-  extend(base: Policy, decisions: readonly Decision[]): Policy {
+  /** The policy `base` under another `name`, with the program's answers for its decisions. */
+  extend(base: Policy, name: string): Policy {
+    const decisions = this.#chosen ?? [base.container === 'session' ? 'gpu' : 'place'];
     const changes = this.#changes;
     const parts: Record<Decision, Partial<Policy>> = {
       place: {
@@ -62,7 +75,8 @@ export class ProgramPolicy {
           base.gpu?.(offers, cell, view, state),
       },
       next: {
-        defaults: { ...base.defaults, queueOrder: 'policy' },
+        // Reserving hosts for the oldest cell after `starvationMs` would override the ranks.
+        defaults: { ...base.defaults, queueOrder: 'policy', starvationMs: 0 },
         order: (a, b) => this.#rankOf(a.id) - this.#rankOf(b.id),
       },
       preempt: {
@@ -74,6 +88,7 @@ export class ProgramPolicy {
       },
     };
     const policy: Policy = Object.assign({ ...base }, ...decisions.map((each) => parts[each]), {
+      name,
       onCell: (cell, state, own) => {
         const id = changes?.completed(cell);
         this.#completed.push(id === undefined ? cell : { id, ...cell });
@@ -93,9 +108,10 @@ export class ProgramPolicy {
     return changes ? markAsReadingFuture(policy) : markIfPolicyReadsFuture(policy, base);
   }
 
-  finish(summary: RunSummary, warnings: readonly string[]): void {
+  /** The last line for the program, which needs no answer. */
+  doneLine(summary: RunSummary, warnings: readonly string[]): string {
     const row = this.#changes ? summaryAsJson(summary) : summary;
-    this.#send({ type: 'done', completed: this.#completed, summary: row, warnings });
+    return this.#lineOf({ type: 'done', completed: this.#completed, summary: row, warnings });
   }
 
   #rankOf(id: number): number {
@@ -107,17 +123,17 @@ export class ProgramPolicy {
     const step = ++this.#step;
     const cluster = this.#changes?.take(view) ?? wholeCluster(view);
     const completed = this.#completed.splice(0);
-    this.#send({ type, step, nowMs: view.nowMs, ...question, ...cluster, completed });
-    const answer = { line: this.#input.next().value, step };
+    const message = { type, step, nowMs: view.nowMs, ...question, ...cluster, completed };
+    const answer = { line: this.#program.ask(() => this.#lineOf(message)), step };
     const decisions = step === 1 && !this.#changes ? decisionsIn(answer) : undefined;
     if (decisions !== undefined) throw new DecisionsChosen(decisions);
     return answer;
   }
 
-  #send(message: object): void {
+  #lineOf(message: object): string {
     const withoutHidden = (key: string, value: unknown): unknown =>
       NOT_IN_WHOLE_VIEWS.has(key) ? undefined : value;
-    sendLine(JSON.stringify(message, this.#changes ? undefined : withoutHidden));
+    return JSON.stringify(message, this.#changes ? undefined : withoutHidden);
   }
 }
 

@@ -5,7 +5,7 @@ import { NbosError } from '../../../core/errors.ts';
 import { JOURNAL_FILE } from '../../../core/record/journal.ts';
 import { loadLiveWhatIfBasis } from '../../../experiments/fidelity/fidelity.ts';
 import { waitForInterrupt } from '../../../live/launch/until-interrupted.ts';
-import { RUN_FILE } from '../../../traces/runs/run-folder.ts';
+import { ANSWERS_FILE, RUN_FILE } from '../../../traces/runs/run-folder.ts';
 import {
   getNumber,
   type ParsedArguments,
@@ -13,7 +13,7 @@ import {
   printResult,
   requireString,
 } from '../../arguments.ts';
-import { loadSimulatedWhatIfBasis } from '../recorded-workload.ts';
+import { loadSimulatedWhatIfBasis, NO_WHAT_IF_FOR_PROGRAM } from '../recorded-workload.ts';
 import { describeViewedRun } from './run-description.ts';
 import { serveView } from './serve.ts';
 import { writeRecordedJournal, writeSimulatedJournal } from './write-journal.ts';
@@ -29,6 +29,7 @@ export async function viewRun(given: ParsedArguments): Promise<void> {
       ? await writeRecordedJournal(folder, run)
       : await writeSimulatedJournal(given, folder, run);
     if (note !== '') printNote(given, note);
+    if (existsSync(join(run, ANSWERS_FILE))) printNote(given, `note: ${NO_WHAT_IF_FOR_PROGRAM}`);
     const { url, close } = await serveView(
       folder,
       getNumber(given, 'port') ?? 0,

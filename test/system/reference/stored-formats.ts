@@ -23,6 +23,10 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
       '`run.json`',
       'options, seed and trace of a run and its [CSV files](columns.md); written last',
     ],
+    'cli/simulate/step/stored-answers.ts': [
+      '`answers.ndjson`',
+      'a header line, then the answers of the program in a run of [`nbos step`](policy-api.md#the-step-protocol)',
+    ],
     'experiments/matrix/plan.ts': [
       '`runs/KEY/`',
       "the inputs of the hash that identifies an experiment's run",
