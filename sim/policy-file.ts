@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
-import { dirname, resolve } from 'node:path';
+import { dirname, extname, resolve } from 'node:path';
 import { z } from 'zod';
 import { AUTO_POLICY_DESCRIPTION, chooseAutoPolicy } from '../core/auto-policy.ts';
 import type { PartialConfig } from '../core/config/options.ts';
@@ -15,6 +15,9 @@ import { guardPolicy } from './policy-guard.ts';
 import { throwSite } from './policy-stack-trace.ts';
 
 export { buildRunConfig } from './run-config.ts';
+
+/** The first line of esbuild's error message. The causes follow on the next lines. */
+const BUILD_ERROR_HEADING = /^Build failed with \d+ errors?:$/;
 
 /** A loaded policy, with the path and hash of its source file if it is not built in. */
 export interface ResolvedPolicy {
@@ -42,12 +45,7 @@ export async function resolvePolicy(
     return { policy: chooseAutoPolicy(...cluster), hash: '' };
   if (Object.hasOwn(POLICIES, nameOrPath)) return { policy: POLICIES[nameOrPath]!, hash: '' };
   if (isPath(nameOrPath)) return loadPolicyFile(nameOrPath);
-  if (existsSync(nameOrPath))
-    throw new NbosError(
-      'policy-invalid',
-      `${nameOrPath} is not a policy file: its name does not end in .ts or .js`,
-      'Name a .ts or .js file whose default export is a policy.',
-    );
+  if (existsSync(nameOrPath)) throw notJavaScriptError(nameOrPath);
   const file = ['ts', 'js'].map((ending) => `./${nameOrPath}.${ending}`).find(existsSync);
   throw new NbosError(
     'policy-unknown',
@@ -62,16 +60,25 @@ function isPath(word: string): boolean {
   return /[/\\]/.test(word) || /\.[cm]?[jt]s$/.test(word);
 }
 
+function notJavaScriptError(path: string): NbosError {
+  return new NbosError(
+    'policy-invalid',
+    `${path} is not a policy file: its name does not end in .ts or .js`,
+    'A scheduler in another language drives `nbos step` instead: see docs/policies.md#schedulers-in-other-languages.',
+  );
+}
+
 async function loadPolicyFile(path: string): Promise<ResolvedPolicy> {
   const file = resolve(path);
   if (!existsSync(file)) throw new NbosError('file-not-found', `${path}: no such policy file`);
+  if (!/^(\.([cm]?[jt]s|[jt]sx|json))?$/.test(extname(file))) throw notJavaScriptError(path);
   let loaded: unknown;
   try {
     loaded = await importPolicyModule(file);
   } catch (error) {
     const first = String((error as Error | undefined)?.message ?? error)
       .split('\n')
-      .filter(Boolean);
+      .filter((line) => line !== '' && !BUILD_ERROR_HEADING.test(line));
     const reason = first.find((line) => /:\d+:\d+/.test(line)) ?? first[0];
     const { place = path, details } = throwSite(error, importPolicyModule.name);
     const message = `${place}: it cannot be loaded: ${reason}${details}`;

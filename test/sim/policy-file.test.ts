@@ -7,6 +7,7 @@ import * as assert from 'uvu/assert';
 import { NbosError } from '../../core/errors.ts';
 import { POLICIES } from '../../core/policies/index.ts';
 import { buildRunConfig, resolvePolicy } from '../../sim/policy-file.ts';
+import { put, scratchFolder } from '../traces/scratch.ts';
 
 const TRAITS = `
   container: 'session', commit: 'execution', replicated: false, stateRead: 'never',
@@ -133,6 +134,14 @@ test('the hash of a policy file changes when a file that it imports changes', as
     writeFileSync(join(dir, 'words.ts'), `export const sentence = 'Two.';`);
     assert.is.not((await resolvePolicy(join(dir, 'mine.ts'))).hash, before.hash);
   });
+});
+
+test('resolvePolicy points a file in another language to nbos step, and shows build errors', async () => {
+  const folder = scratchFolder();
+  const errorOf = (path: string) => resolvePolicy(path).catch((error) => error);
+  assert.match((await errorOf(put(join(folder, 'srtf.py'), 'import json'))).hint, 'nbos step');
+  // esbuild gives this error no line number.
+  assert.match((await errorOf(folder)).message, /cannot be loaded: .*Could not resolve/);
 });
 
 test('resolvePolicy refuses an invalid policy file, naming the file and the member', async () => {
