@@ -122,10 +122,12 @@ export function cellWaitAndOutcomeText(cell: CellView): string {
     ]);
   }
   if (status === 'waiting' && !hasBegun) return `It has waited for ${delay}: ${delayReason(cell)}.`;
-  const started = host === '' ? 'It started' : `It started on ${host}`;
+  // After a suspension, a batch job may continue on other hosts than those on which it started.
+  const started = host === '' || paused ? 'It started' : `It started on ${host}`;
   return sentences([
     delayMs < AT_ONCE_MS ? `${started} at once` : `${started} after ${delay}: ${delayReason(cell)}`,
     paused,
+    paused && host !== '' && `It last ran on ${host}`,
     state &&
       isNotebookStalled(state) &&
       `It is ${notebookStateText(state)}, and will continue where it stopped`,

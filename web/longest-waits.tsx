@@ -1,7 +1,13 @@
 import { useState } from 'preact/hooks';
 import { cellName, largestPartText, notebookDisplayName, waitTimeText } from './display-text.ts';
 import type { LongWait } from './model/chart-types.ts';
-import { chartData, chartSpanMs, selectedCellNumber, selectedNotebookId } from './model/signals.ts';
+import {
+  chartData,
+  chartSpanMs,
+  selectedCellNumber,
+  selectedNotebookId,
+  whatIfQuery,
+} from './model/signals.ts';
 import { CHART_RANGES, dashboardUrlOf, hasJupyterLab, linkPropsFor } from './routing.ts';
 import { dateTimeText } from './time-format.ts';
 
@@ -48,6 +54,7 @@ function Row(wait: LongWait) {
     page: hasJupyterLab ? 'dashboard' : undefined,
     at,
     range,
+    whatif: whatIfQuery.value || undefined,
     notebook: id,
     cell: cell.cell,
   });

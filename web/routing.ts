@@ -7,6 +7,8 @@ import {
   selectedCellNumber,
   selectedMoment,
   selectedNotebookId,
+  viewedRun,
+  whatIfQuery,
 } from './model/signals.ts';
 
 /** Keeps the browser's address equal to what the page shows, in both directions. */
@@ -45,9 +47,17 @@ export const currentPageUrl = computed(() => {
     page: selectedPage.value ?? (namesDashboard ? 'dashboard' : undefined),
     at: selectedMoment.value === undefined ? end : Math.round(selectedMoment.value),
     range: CHART_RANGES.find(({ ms }) => ms === chartSpanMs.value)?.key,
+    whatif: whatIfQuery.value || undefined,
     notebook: selectedNotebookId.value || undefined,
     cell: selectedNotebookId.value === '' ? undefined : selectedCellNumber.value,
   });
+});
+
+/** The address for another browser. A live site's reader signs in, but `nbos view` has no users. */
+export const sharedPageUrl = computed(() => {
+  const url = new URL(currentPageUrl.value);
+  if (viewedRun.value !== undefined) url.searchParams.set('token', viewedRun.value.token);
+  return url.href;
 });
 
 export function dashboardUrlOf(
@@ -70,6 +80,7 @@ export function navigateTo(href: string): void {
     selectedPage.value = PAGES.find((each) => each === query.get('page'));
     selectedMoment.value = numberAt('at');
     chartSpanMs.value = CHART_RANGES.find(({ key }) => key === query.get('range'))?.ms;
+    whatIfQuery.value = query.get('whatif') ?? '';
     selectedNotebookId.value = query.get('notebook') ?? '';
     selectedCellNumber.value = numberAt('cell');
     seeksBusiest.value = selectedMoment.value === undefined && query.get('at') !== 'end';

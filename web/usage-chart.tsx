@@ -17,7 +17,7 @@ import {
   viewedRun,
   whatIfAnswer,
 } from './model/signals.ts';
-import { CHART_RANGES, currentPageUrl } from './routing.ts';
+import { CHART_RANGES, sharedPageUrl } from './routing.ts';
 import { dateTimeText, isCalendarTime, timeZoneText } from './time-format.ts';
 import { WhatIfForm } from './what-if.tsx';
 
@@ -41,7 +41,7 @@ export function TimeSlider() {
       <button type="button" disabled={at === undefined} onClick={() => go(undefined)}>
         {isFinishedRun.value ? 'Go to end' : 'Back to now'}
       </button>
-      <CopyButton text={currentPageUrl.value} title="Copy link" />
+      <CopyButton text={sharedPageUrl.value} title="Copy link" />
     </div>
   );
 }

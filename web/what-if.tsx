@@ -1,31 +1,17 @@
-import { signal } from '@preact/signals';
+import { effect, signal } from '@preact/signals';
 import { OPTIONS } from '../core/config/options.ts';
 import { pluralize } from '../core/number-text.ts';
 import { POLICIES } from '../core/policies/index.ts';
 import { workRemarks } from '../sim/record/completed-work.ts';
 import type { RunSummary } from '../sim/record/summary.ts';
 import type { WhatIfAnswer } from './model/chart-types.ts';
+import { isFinishedRun, shownDashboardView, whatIfAnswer, whatIfQuery } from './model/signals.ts';
 import {
-  isFinishedRun,
-  requestedWhatIf,
-  shownDashboardView,
-  whatIfAnswer,
-} from './model/signals.ts';
-
-/**
- * The options that the what-if form offers. Each has a label, and the factor that converts the
- * form's unit (such as minutes) to the option's unit (ms).
- */
-const CHANGEABLE = {
-  bufferHosts: ['spare hosts', 1],
-  replicas: ['replicas per kernel', 1],
-  gpusPerHost: ['GPUs per host', 1],
-  prewarmPerHost: ['prewarmed processes per host', 1],
-  scaleInHoldMs: ['minutes until an idle host is released', 60_000],
-  reclaimAfterMs: ['minutes until culling stops an idle kernel', 60_000],
-  hostStartMeanMs: ['seconds for a host to boot', 1_000],
-} as const;
-type Changeable = keyof typeof CHANGEABLE;
+  CHANGEABLE,
+  type Changeable,
+  whatIfFieldsOf,
+  whatIfQueryOf,
+} from './model/what-if-fields.ts';
 
 /** The policy selected in the what-if form; '' keeps the current policy. */
 const policy = signal('');
@@ -33,28 +19,39 @@ const hosts = signal('');
 const option = signal<Changeable | ''>('');
 const value = signal('');
 
+effect(() => {
+  if (whatIfQuery.value === '') return;
+  const fields = whatIfFieldsOf(whatIfQuery.value);
+  policy.value = Object.hasOwn(POLICIES, fields.policy) ? fields.policy : '';
+  hosts.value = fields.hosts;
+  option.value = fields.option;
+  value.value = fields.value;
+});
+
 function start(event: Event): void {
   event.preventDefault();
-  const now = shownDashboardView.value;
-  requestedWhatIf.value = {
-    policy: policy.value || (now?.policy ?? 'notebookos'),
-    hosts: Number(hosts.value),
-    options:
-      option.value === ''
-        ? {}
-        : { [option.value]: Number(value.value) * CHANGEABLE[option.value][1] },
-  };
+  // Clear it first, so that the same scenario is simulated again for a newer period.
+  whatIfQuery.value = '';
+  whatIfQuery.value = whatIfQueryOf({
+    policy: policy.value || (shownDashboardView.value?.policy ?? 'notebookos'),
+    hosts: hosts.value,
+    option: option.value,
+    value: value.value,
+  });
 }
 
 /** Form that simulates the chart's work on a changed cluster. Results appear as dashed lines. */
 export function WhatIfForm() {
-  const isTrying = requestedWhatIf.value !== undefined && whatIfAnswer.value === undefined;
+  const isTrying = whatIfQuery.value !== '' && whatIfAnswer.value === undefined;
   return (
     <form class="what-if" onSubmit={start}>
       <b>What if</b>
       <label>
         the policy were{' '}
-        <select onChange={({ currentTarget }) => (policy.value = currentTarget.value)}>
+        <select
+          value={policy.value}
+          onChange={({ currentTarget }) => (policy.value = currentTarget.value)}
+        >
           <option value="">unchanged</option>
           {Object.values(POLICIES).map(({ name, summary }) => (
             <option key={name} value={name} title={summary}>
@@ -79,8 +76,8 @@ export function WhatIfForm() {
       <button type="submit" disabled={isTrying}>
         {isTrying ? 'Simulating …' : 'Simulate'}
       </button>
-      {requestedWhatIf.value !== undefined && (
-        <button type="button" onClick={() => (requestedWhatIf.value = undefined)}>
+      {whatIfQuery.value !== '' && (
+        <button type="button" onClick={() => (whatIfQuery.value = '')}>
           Clear
         </button>
       )}
@@ -113,6 +110,7 @@ function OptionFields() {
       )}{' '}
       <select
         aria-label="Another change"
+        value={name}
         onChange={({ currentTarget }) => choose(currentTarget.value as Changeable | '')}
       >
         <option value="">no other change</option>

@@ -4,8 +4,9 @@ import { processBlockedFromItsGpus } from '../gpus/gpu-affinity.ts';
 import { sharesGpu } from '../gpus/gpu-choice.ts';
 import { backfillProtectedStart, delaysStart } from '../hosts/backfill.ts';
 import { gangResourceShare } from '../hosts/gang-packing.ts';
-import { hostRefusalOf } from '../hosts/replica-admission.ts';
+import { holdsReplica, hostRefusalOf } from '../hosts/replica-admission.ts';
 import type { Execution } from '../state/execution.ts';
+import type { Host } from '../state/host.ts';
 import type { KernelReplicaSlot } from '../state/session.ts';
 import { emitFact, type SchedulerState } from '../state/state.ts';
 import { cellWaitText } from '../wait-reason-text.ts';
@@ -24,29 +25,38 @@ export function recordHostRefusals(state: SchedulerState, execution: Execution):
     if (report.cause !== 'no-gpus') return;
   }
   const session = state.sessions[execution.session]!;
-  const { keepsKernels } = state;
-  const isGang = execution.parts !== undefined;
-  // A gang (a job that spans hosts) can use any host with room for one GPU's share of the job.
-  const asked = isGang ? { ...execution, need: gangResourceShare(execution.need, 1) } : execution;
-  const could = isGang ? 'could serve a part of it' : 'could serve it';
-  const start = backfillProtectedStart(state, execution);
+  const could = execution.parts === undefined ? 'could serve it' : 'could serve a part of it';
+  const refusalAt = hostRefusalsOf(state, execution);
   for (const host of state.hosts) {
-    if (host.state === 'gone') continue;
-    const replica = session.replicas.find((each) => each.host === host.id);
-    const holds = replica !== undefined;
-    const asMigration = keepsKernels && !holds;
-    if (asMigration && !state.policy.migrates) continue;
-    let refusal =
-      hostRefusalOf(state, host, session, asked, asMigration) ??
-      refusalOfGpus(state, replica, asked);
-    if (
-      refusal === null &&
-      delaysStart(state, start, execution, [{ host: host.id, need: asked.need }])
-    )
-      refusal = 'would-delay';
-    const detail = `${holds ? 'replica' : 'host'}: ${refusal ?? could}`;
+    const holds = holdsReplica(session, host.id);
+    if (host.state === 'gone' || (state.keepsKernels && !holds && !state.policy.migrates)) continue;
+    const detail = `${holds ? 'replica' : 'host'}: ${refusalAt(host) ?? could}`;
     emitFact(state, 'refuse', host.id, session.id, execution.cell, host.idle.gpuMillis, detail);
   }
+}
+
+/** Returns a function that says why a host cannot serve the cell now, or null if it can. */
+export function hostRefusalsOf(
+  state: SchedulerState,
+  execution: Execution,
+): (host: Host) => HostRefusal | null {
+  const session = state.sessions[execution.session]!;
+  const { need, parts, hostCount } = execution;
+  // A job that spans hosts can use any host with room for its smallest part.
+  const partGpus = hostCount === undefined ? 1 : Math.floor(need.gpuMillis / 1000 / hostCount);
+  const asked =
+    parts === undefined ? execution : { ...execution, need: gangResourceShare(need, partGpus) };
+  const start = backfillProtectedStart(state, execution);
+  return (host) => {
+    const replica = session.replicas.find((each) => each.host === host.id);
+    const asMigration = state.keepsKernels && replica === undefined;
+    const share = { host: host.id, need: asked.need };
+    return (
+      hostRefusalOf(state, host, session, asked, asMigration) ??
+      refusalOfGpus(state, replica, asked) ??
+      (delaysStart(state, start, execution, [share]) ? 'would-delay' : null)
+    );
+  };
 }
 
 /** For the cell named by the option `explain`, records the time that its neighbours cost it. */

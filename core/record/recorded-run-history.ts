@@ -186,3 +186,9 @@ export interface ViewedRunInfo {
   /** GPU-hours saved, from the run's comparison report; only if both policies did the same work */
   readonly saved?: { readonly gpuHours: number; readonly against: string };
 }
+
+/** What `nbos view` tells its page. */
+export interface ServedRun extends ViewedRunInfo {
+  /** lets another browser open a link to this run */
+  readonly token: string;
+}

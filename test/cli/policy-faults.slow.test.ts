@@ -22,7 +22,7 @@ test('an exception in a policy file is reported with its file and line', () =>
     writeFileSync(join(dir, 'mine.csv'), CONTENDED);
     writeFileSync(
       join(dir, 'mine.ts'),
-      policy('order: (a: any, b: any) => a.job.size - b.job.size,'),
+      policy('order: (a: any, b: any) => a.task.size - b.task.size,'),
     );
     const words = ['--trace', 'mine.csv', '--hosts', '1', '--quiet'];
     const expected = /^policy-failed: \S*mine\.ts:5:\d+: order\(\) threw TypeError: Cannot read/;
@@ -104,7 +104,7 @@ test('policy check does not count time without CPU use against --timeout', () =>
 test('NBOS_LOG=debug adds the stack trace of a policy, also from a worker process', () =>
   inFolder((dir) => {
     writeFileSync(join(dir, 'mine.csv'), CONTENDED);
-    writeFileSync(join(dir, 'mine.ts'), policy('order: (a: any) => a.job.size,'));
+    writeFileSync(join(dir, 'mine.ts'), policy('order: (a: any) => a.task.size,'));
     writeFileSync(join(dir, 'top.ts'), policy('order: (null as any).order,'));
     const options = { cwd: dir, env: { ...process.env, NBOS_LOG: 'debug' } };
     for (const command of [

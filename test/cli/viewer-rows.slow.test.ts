@@ -54,12 +54,15 @@ async function assertCellsAgree(
   { at, chart }: Page,
   { dynamicRequests }: Policy,
   place: string,
+  isRepeated: boolean,
 ): Promise<number> {
   const table = await readReport(run, 'cells.csv');
   const shown = new Map<string, CellView>();
   for (const id of new Set(table.texts('session_id')))
     for (const cell of (await at(-1, id)).cells) shown.set(`${id} ${cell.cell}`, cell);
   assert.is(shown.size, table.rows, `cells of ${place}`);
+  const hostRows = rowsOf(await readReport(run, 'hosts.csv'));
+  const gpusOfHost = new Map(hostRows.map((value) => [`host ${value('host')}`, value('gpus')]));
   const waits: number[] = [];
   const freeAt = new Map<string, number>();
   const rows = rowsOf(table).map((value, row) => ({ value, row }));
@@ -83,16 +86,19 @@ async function assertCellsAgree(
     // The page shows the last run of an aborted cell as a run, and not as a delay.
     const ranMs = status === 'aborted' ? steps['lost']! : 0;
     Object.assign(steps, { lost: steps['lost']! - ranMs, run: steps['run']! + ranMs });
+    const hosts = cell.host.split(', ');
+    // cells.csv names only the first host of a job.
+    if (status === 'completed' && isRepeated) {
+      const gpus = hosts.reduce((sum, host) => sum + gpusOfHost.get(host)!, 0);
+      assert.ok(gpus >= cell.gpus, `${cell.host} are too few for ${name}`);
+    }
+    if (status === 'completed' && cell.refusals.length > 0 && cell.unlistedHosts === 0)
+      assert.ok(
+        hosts.length === 1 || cell.refusals.some(({ why }) => why !== 'too-small'),
+        `all hosts are too small for ${name}`,
+      );
     assert.equal(
-      [
-        cell.status,
-        cell.reason,
-        cell.host,
-        cell.endedAt,
-        cell.attempt,
-        cell.migrations,
-        cell.steps,
-      ],
+      [cell.status, cell.reason, hosts[0], cell.endedAt, cell.attempt, cell.migrations, cell.steps],
       [
         status,
         table.texts('reason')[row],
@@ -200,7 +206,7 @@ async function assertViewerAgrees(drawn: RandomRun, seed: number, name: string):
     assert.is(note === '', isRepeated, `${place}: ${note}`);
     const page = await followedFolder(folder);
     const endMs = (await page.at(-1)).at;
-    cells += await assertCellsAgree(run, page, policy, place);
+    cells += await assertCellsAgree(run, page, policy, place, isRepeated);
     await assertHostsAgree(run, page, dice, endMs - 1, place);
     assert.is(page.chart.totals.cells, summary['completed'], place);
     if (!isRepeated) continue;

@@ -48,7 +48,7 @@ test('longestWaits counts the time that a cell has waited under an earlier gatew
   assert.equal(waitsOf(segment(0, [abortedRow(0, -11_000, 25_000, 'queue')])), [[0, 36_000]]);
 });
 
-test('a wait is named after its largest part, and leads to the last moment of that part', () => {
+test('a wait is named after its largest part, and leads to just before that part ends', () => {
   const row = cellRow({
     reason: 'waited-for-gpus',
     startedAt: 14 * MINUTE_MS,
@@ -66,7 +66,7 @@ test('a wait is named after its largest part, and leads to the last moment of th
   });
   const { waitedMs, largestPart, at, cell } = listed(segment(0, [row]))[0]!;
   const why = 'for 10 min of that time, the variables on its GPU were being saved';
-  assert.equal([waitedMs, at], [17 * MINUTE_MS, 10 * MINUTE_MS - 1]);
+  assert.equal([waitedMs, at], [17 * MINUTE_MS, 10 * MINUTE_MS - 500]);
   assert.is(largestPartText(largestPart, waitedMs), why);
   assert.is(cellWaitAndOutcomeText(cell), `It started after 17 min: ${why}.`);
 });
@@ -98,7 +98,7 @@ test('a cell that goes on after a restart keeps its wait, and its run counts as 
   const segments = [segment(0, [], [STOPPED]), segment(100_000, [adopted])];
   assert.equal(
     listed(...segments).map(({ waitedMs, largestPart, at }) => [waitedMs, largestPart.cause, at]),
-    [[80_000, 'waited-for-memory', 84_999]],
+    [[80_000, 'waited-for-memory', 84_500]],
   );
   const [cell, ...others] = cellsOfNotebook('a', segments);
   assert.equal([others, cellName(cell!)], [[], 'cell [4]']);

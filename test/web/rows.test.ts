@@ -264,7 +264,7 @@ test('cellWaitAndOutcomeText reports suspension apart from the start delay and i
   ] as const;
   assert.is(
     cellWaitAndOutcomeText(cell({ steps, reason: 'suspended' })),
-    'It started on h1 at once. Later it was suspended for 45 min 34 s in favour of other work.',
+    'It started at once. Later it was suspended for 45 min 34 s in favour of other work. It last ran on h1.',
   );
   assert.is(
     cellWaitAndOutcomeText(

@@ -15,6 +15,8 @@ export interface RawActivityEvent {
   readonly at: number;
   readonly kind: ActivityEventKind;
   readonly host: number;
+  /** the further hosts of a multi-host job */
+  readonly alsoOn: readonly number[];
   readonly session: number;
   readonly cell: number;
   readonly gpuMillis: number;
@@ -103,10 +105,10 @@ export class ActivityCollector {
   }
 
   #cell(before: HistoryCell | undefined, after: HistoryCell): void {
-    const { at, session, cell, ranOn: host, startedAt, cause } = after;
+    const { at, session, cell, ranOn: host, alsoOn, startedAt, cause } = after;
     const about = { session, cell, host, gpuMillis: after.need.gpuMillis };
     if (startedAt !== (before?.startedAt ?? -1))
-      this.#add(startedAt, 'start', { ...about, detail: after.isAdopted ? 'adopted' : '' });
+      this.#add(startedAt, 'start', { ...about, alsoOn, detail: after.isAdopted ? 'adopted' : '' });
     if (after.status !== 'unfinished') {
       this.#add(at, 'reply', { ...about, ended: after });
       return;
@@ -128,6 +130,7 @@ export class ActivityCollector {
       at,
       kind,
       host,
+      alsoOn: details.alsoOn ?? [],
       session,
       cell,
       gpuMillis,

@@ -68,7 +68,7 @@ export function cellViewOf(row: CellRow, context: CellViewContext): CellView {
     submittedAt: epochMs + row.submittedAt,
     endedAt: row.endedAt === -1 ? -1 : epochMs + row.endedAt,
     gpus: row.need.gpuMillis / 1000,
-    host: hostNameIn(hostNames, row.ranOn),
+    host: hostListIn(hostNames, [row.ranOn, ...row.alsoOn]),
     steps: CELL_STEPS.flatMap((step, at) => (steps[at]! > 0 ? [{ step, ms: steps[at]! }] : [])),
     waits: waitPartsOf(row, steps).map((part) => ({ ...part, untilAt: epochMs + part.untilAt })),
     ...(cause !== '' && { waitsFor: cause }),
@@ -80,6 +80,13 @@ export function cellViewOf(row: CellRow, context: CellViewContext): CellView {
     })),
     unlistedHosts: unlisted,
   };
+}
+
+export function hostListIn(
+  names: ReadonlyMap<number, string> | undefined,
+  hosts: readonly number[],
+): string {
+  return hosts.map((host) => hostNameIn(names, host)).join(', ');
 }
 
 /** The name of a host in a journal part; '' for no host. */

@@ -11,7 +11,13 @@ import {
 import { addNamesToUsage, type NamedClusterGpuUsage } from '../../live/protocol/api/gpu-usage.ts';
 import { jobIdOf } from '../../live/protocol/api/job-name.ts';
 import type { RawActivityEvent } from './activity-from-history.ts';
-import { type CellRow, cellViewOf, hostNameIn, scheduledStatusOf } from './cell-rows.ts';
+import {
+  type CellRow,
+  cellViewOf,
+  hostListIn,
+  hostNameIn,
+  scheduledStatusOf,
+} from './cell-rows.ts';
 import type {
   ActivityEvent,
   CellView,
@@ -113,7 +119,7 @@ export class ClusterViewBuilder {
       const own = history.notebooks.get(session)!.replicas.map(([host]) => host);
       // Under a policy without replicas, a notebook is on a host only while its cell runs.
       const [cell] = history.openCells(session);
-      if (own.length === 0 && cell?.stage === 'running') own.push(cell.ranOn);
+      if (own.length === 0 && cell?.stage === 'running') own.push(cell.ranOn, ...cell.alsoOn);
       for (const host of own) {
         if (!replicas.has(host)) replicas.set(host, []);
         replicas.get(host)!.push(this.#notebookId(session));
@@ -184,7 +190,7 @@ export class ClusterViewBuilder {
   }
 
   #happening(raw: RawActivityEvent): ActivityEvent {
-    const { number, at, kind, host, session, cell, gpuMillis, detail, ended } = raw;
+    const { number, at, kind, host, alsoOn, session, cell, gpuMillis, detail, ended } = raw;
     const told = this.#history.names.get(session);
     return {
       number,
@@ -193,7 +199,7 @@ export class ClusterViewBuilder {
       detail,
       outcome: ended?.outcome,
       at: this.#epochMs + at,
-      host: this.#hostId(host),
+      host: hostListIn(this.#history.hostNames, [host, ...alsoOn]),
       notebook: this.#notebookId(session),
       ...(told === undefined ? {} : { path: told.path, user: told.user }),
       gpus: gpuMillis / 1000,

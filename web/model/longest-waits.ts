@@ -8,6 +8,12 @@ const MAX_WAITS = 10;
 /** Shorter waits are not listed. */
 const MIN_WAIT_MS = 1_000;
 
+/**
+ * A wait's link leads to this long before the wait's end. At its very end, the cell that was in the
+ * way has already finished, and a gateway records the start of the next one a little later.
+ */
+const BEFORE_END_MS = 500;
+
 interface Found {
   readonly segment: JoinedSegment;
   readonly row: CellRow;
@@ -62,6 +68,7 @@ function waitOf({ segment, row, waitedMs }: Found): LongWait {
   const isOwn = (cause: string): boolean =>
     cause === 'kernel-busy' || (cause === 'gateway' && row.isAdopted);
   const { cause, ms, untilAt } = cell.waits.find((part) => !isOwn(part.cause)) ?? cell.waits[0]!;
+  const at = Math.floor(untilAt - Math.max(1, Math.min(BEFORE_END_MS, ms / 2)));
   const largestPart = { cause, ms: Math.min(ms, waitedMs) };
-  return { id, path, user, waitedMs, largestPart, at: Math.floor(untilAt - 1), cell };
+  return { id, path, user, waitedMs, largestPart, at, cell };
 }

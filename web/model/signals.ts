@@ -1,8 +1,9 @@
 import { computed, effect, signal, untracked } from '@preact/signals';
-import type { ViewedRunInfo } from '../../core/record/recorded-run-history.ts';
-import type { ChartData, WhatIfAnswer, WhatIfScenario } from './chart-types.ts';
+import type { ServedRun } from '../../core/record/recorded-run-history.ts';
+import type { ChartData, WhatIfAnswer } from './chart-types.ts';
 import type { PageToWorkerMessage, WorkerToPageMessage } from './messages.ts';
 import type { DashboardView } from './view-types.ts';
+import { whatIfFieldsOf, whatIfScenarioOf } from './what-if-fields.ts';
 
 /** The cluster at the shown moment; undefined until the journal has loaded. */
 export const shownDashboardView = signal<DashboardView | undefined>(undefined);
@@ -22,13 +23,13 @@ export const isFinishedRun = signal(false);
 /**
  * For a finished run that `nbos view` serves: its name, and the GPU-hours saved against a baseline.
  */
-export const viewedRun = signal<ViewedRunInfo | undefined>(undefined);
+export const viewedRun = signal<ServedRun | undefined>(undefined);
 
 /** The length of the chart's time range in ms, if the user has chosen one. */
 export const chartSpanMs = signal<number | undefined>(undefined);
 export const chartData = signal<ChartData | undefined>(undefined);
-/** The requested what-if scenario, if any. */
-export const requestedWhatIf = signal<WhatIfScenario | undefined>(undefined);
+/** The requested what-if scenario, as the page's address holds it; '' for none. */
+export const whatIfQuery = signal('');
 export const whatIfAnswer = signal<WhatIfAnswer | undefined>(undefined);
 
 /**
@@ -58,7 +59,7 @@ function startModelWorker(): Worker {
     if (data.view !== undefined) shownDashboardView.value = data.view;
     if (data.trouble !== undefined) journalError.value = data.trouble;
     if (data.chart !== undefined) chartData.value = data.chart;
-    if (data.answer !== undefined) whatIfAnswer.value = data.answer;
+    if (data.answer !== undefined && whatIfQuery.value !== '') whatIfAnswer.value = data.answer;
     if (data.isOver && !isFinishedRun.value) {
       isFinishedRun.value = true;
       void askForRun();
@@ -73,14 +74,15 @@ function startModelWorker(): Worker {
   effect(() => notify({ span: chartSpanMs.value ?? 0 }));
   effect(() => {
     whatIfAnswer.value = undefined;
-    if (requestedWhatIf.value !== undefined) notify({ wanted: requestedWhatIf.value });
+    const query = whatIfQuery.value;
+    if (query !== '') notify({ wanted: whatIfScenarioOf(whatIfFieldsOf(query)) });
   });
   return worker;
 }
 
 async function askForRun(): Promise<void> {
   const response = await fetch('nbos/run').catch(() => undefined);
-  if (response?.ok) viewedRun.value = (await response.json()) as ViewedRunInfo;
+  if (response?.ok) viewedRun.value = (await response.json()) as ServedRun;
 }
 
 const AGAIN_MS = 60_000;

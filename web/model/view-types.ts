@@ -116,7 +116,7 @@ export interface CellView {
   /** when the cell ended, in ms since the epoch; -1 while the cell waits or runs */
   readonly endedAt: number;
   readonly gpus: number;
-  /** host on which the cell last ran; '' if the cell has not run */
+  /** host on which the cell last ran, or a list for a multi-host job; '' if it has not run */
   readonly host: string;
   readonly migrations: number;
   readonly attempt: number;

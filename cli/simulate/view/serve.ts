@@ -4,7 +4,7 @@ import { createAdaptorServer, type HttpBindings } from '@hono/node-server';
 import { Hono } from 'hono';
 import { getCookie, setCookie } from 'hono/cookie';
 import { NbosError } from '../../../core/errors.ts';
-import type { ViewedRunInfo } from '../../../core/record/recorded-run-history.ts';
+import type { ServedRun, ViewedRunInfo } from '../../../core/record/recorded-run-history.ts';
 import {
   type ApiContext,
   dashboardRoutes,
@@ -60,7 +60,7 @@ export async function serveView(
     context.set('user', { id: 'viewer', admin: true });
     return next();
   });
-  app.get('/nbos/run', (context) => context.json(run));
+  app.get('/nbos/run', (context) => context.json({ ...run, token } satisfies ServedRun));
   app.get('/nbos/what-if-basis', async (context) => {
     try {
       return context.body(basisToJson(await basis()), 200, { 'content-type': 'application/json' });

@@ -81,6 +81,7 @@ export function addCellChanges(
   if (before.startedAt !== after.startedAt) line.startedAt = after.startedAt;
   if (before.preparedMs !== after.preparedMs) line.preparedMs = after.preparedMs;
   if (before.ranOn !== after.ranOn) line.ranOn = after.ranOn;
+  if (!isSameData(before.alsoOn, after.alsoOn)) line.alsoOn = after.alsoOn;
   if (before.devices !== after.devices) line.devices = after.devices;
   if (before.replica !== after.replica) line.replica = after.replica;
   if (before.reason !== after.reason) line.reason = after.reason;

@@ -206,6 +206,8 @@ export interface CellProgress {
   /** how long its host has been seen to prepare that run */
   readonly preparedMs: number;
   readonly ranOn: number;
+  /** the further hosts of a multi-host job's latest run */
+  readonly alsoOn: readonly number[];
   /** bit set of the GPUs of its latest run */
   readonly devices: number;
   readonly replica: number;
@@ -239,6 +241,7 @@ export const NEW_CELL: CellProgress = {
   startedAt: -1,
   preparedMs: 0,
   ranOn: -1,
+  alsoOn: [],
   devices: 0,
   replica: 0,
   reason: 'executor-reused',

@@ -16,6 +16,7 @@ import {
   type CellProgress,
   type HistorySource,
   MAX_RANKED_CELLS,
+  NEW_CELL,
   NEW_NOTEBOOK,
   type NotebookRecord,
 } from './lines.ts';
@@ -48,6 +49,7 @@ interface WatchedCell {
   isAdopted: boolean;
   onHost: HostWaitCause | undefined;
   startedAt: number;
+  alsoOn: readonly number[];
   devices: number;
   record: CellProgress | undefined;
   /** the planner's answer at the time of `record` */
@@ -185,6 +187,7 @@ export class HistoryRecorder {
         const execution = slots[effect.execution]!;
         const cell = this.#watched(execution);
         cell.startedAt = execution.executedAt;
+        cell.alsoOn = furtherHostsOf(execution);
         cell.devices = leasedDeviceBits(execution);
         const notebook = this.#notebooks.get(effect.session);
         if (notebook !== undefined) notebook.onHost = undefined;
@@ -251,6 +254,7 @@ export class HistoryRecorder {
       isAdopted: false,
       onHost: undefined,
       startedAt: hasRun ? execution.executedAt : -1,
+      alsoOn: hasRun ? furtherHostsOf(execution) : NEW_CELL.alsoOn,
       devices: hasRunInProgress(execution) ? leasedDeviceBits(execution) : 0,
       record: undefined,
       wait: undefined,
@@ -456,6 +460,10 @@ export class HistoryRecorder {
       isQueued,
     );
   }
+}
+
+function furtherHostsOf({ parts }: Execution): readonly number[] {
+  return parts?.slice(1).map(({ host }) => host) ?? NEW_CELL.alsoOn;
 }
 
 const PROCESS_STATES = { unbound: 0, ended: 1, resident: 2, stuck: 3, parked: 4 } as const;

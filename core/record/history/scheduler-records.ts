@@ -1,5 +1,5 @@
+import { hostRefusalsOf } from '../../cells/record-explanation-facts.ts';
 import { holderOf, isArriving, isWaiting, sizesOfGpus, waiterOf } from '../../gpus/usage.ts';
-import { hostRefusalOf } from '../../hosts/replica-admission.ts';
 import {
   CELL_STEP_INDEX,
   type Execution,
@@ -183,6 +183,7 @@ export interface CellCircumstances {
   /** what its host does, if the gateway has seen the cell wait there */
   readonly onHost: HostWaitCause | undefined;
   readonly startedAt: number;
+  readonly alsoOn: readonly number[];
   readonly devices: number;
 }
 
@@ -191,7 +192,7 @@ export function cellProgressOf(
   state: SchedulerState,
   cell: Readonly<Execution>,
   status: CellProgress['status'],
-  { record: before, isAdopted, onHost, startedAt, devices }: CellCircumstances,
+  { record: before, isAdopted, onHost, startedAt, alsoOn, devices }: CellCircumstances,
   at: number,
 ): CellProgress {
   const isOpen = status === 'unfinished';
@@ -232,6 +233,7 @@ export function cellProgressOf(
     startedAt,
     preparedMs,
     ranOn: cell.ranOn,
+    alsoOn,
     devices,
     replica: cell.replica,
     reason: cell.reason,
@@ -308,9 +310,9 @@ function refusalsOf(state: SchedulerState, cell: Execution): RecordedRefusals {
   const others = [state.up, state.draining].flatMap((ids) => ids.slice(0, MAX_REFUSALS));
   const listed = [...new Set([...own, ...others])].slice(0, MAX_REFUSALS);
   const hosts: { -readonly [K in keyof RecordedRefusals['hosts']]: number[] } = {};
+  const refusalAt = hostRefusalsOf(state, cell);
   for (const id of listed) {
-    const asMigration = state.keepsKernels && !own.includes(id);
-    const why = hostRefusalOf(state, state.hosts[id]!, session, cell, asMigration);
+    const why = refusalAt(state.hosts[id]!);
     if (why !== null) hosts[why] = [...(hosts[why] ?? []), id];
   }
   const unlisted = state.up.length + state.draining.length - listed.length;

@@ -117,6 +117,15 @@ testWithPart(
 
         const stranger = await browser.newPage();
         assert.is((await stranger.goto(link))!.status(), 403);
+        await page.getByLabel('the policy were').selectOption('batch-fcfs');
+        await page.getByRole('button', { name: 'Simulate' }).click();
+        const answer = await page.locator('.answer table').innerText();
+        await page.context().grantPermissions(['clipboard-read', 'clipboard-write']);
+        await page.getByRole('button', { name: 'Copy link' }).click();
+        await stranger.goto(await page.evaluate<string>('navigator.clipboard.readText()'));
+        assert.is(await stranger.locator('.answer table').innerText(), answer);
+        assert.is(await stranger.getByLabel('the policy were').inputValue(), 'batch-fcfs');
+        assert.not.match(stranger.url(), 'token');
         viewer.child.kill('SIGINT');
         await once(viewer.child, 'close');
         viewer = await serve(dir, port);
