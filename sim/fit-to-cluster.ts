@@ -46,7 +46,8 @@ export function fitToCluster(
   const trace = fitToHosts(whole, types, config.oversize, notes, (request) => {
     const job = gangOf(request, '');
     if (spreads(job)) return 'possible';
-    return job.hostCount === undefined ? 'impossible' : 'too-few-hosts';
+    if (keepsKernels) return 'impossible';
+    return job.hostCount === undefined ? 'cluster-too-small' : 'too-few-hosts';
   });
   const { sessions, cells, shapes, gpuTypes } = trace;
   const fates = new Map<number | string, Fate>();

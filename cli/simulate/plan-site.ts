@@ -1,5 +1,5 @@
 import { existsSync } from 'node:fs';
-import { join } from 'node:path';
+import { basename, isAbsolute, join } from 'node:path';
 import { hostTypesOf } from '../../core/config/config.ts';
 import { formatDuration } from '../../core/config/duration.ts';
 import type { Config, PartialConfig } from '../../core/config/options.ts';
@@ -34,17 +34,19 @@ import {
 } from '../../experiments/capacity/site-plan.ts';
 import { smallWorkloadWarning } from '../../experiments/capacity/small-workload-warning.ts';
 import { defaultWorkerCount } from '../../experiments/run/heap-limits.ts';
+import { listedHostCount } from '../../sim/partition-sizes.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
 import { minutesText } from '../../sim/record/measures.ts';
 import { mergeOptions } from '../../sim/run-config.ts';
 import { SCENARIOS } from '../../sim/scenarios.ts';
 import type { RecordedSite } from '../../traces/formats/dcgm-hardware.ts';
-import { importNoteText, totalCellGpuMillisMs } from '../../traces/native/import-notes.ts';
+import { totalCellGpuMillisMs } from '../../traces/native/import-notes.ts';
 import { type ImportNote, jobNames, type Trace } from '../../traces/native/trace.ts';
 import { TraceBuilder } from '../../traces/native/trace-builder.ts';
 import { TraceCopy } from '../../traces/native/trace-copy.ts';
 import { interruptController } from '../../util/async/ctrl-c-controller.ts';
 import { makeFolder, writeFileAtomicallySync } from '../../util/files/output.ts';
+import { formatShortNumber } from '../../util/text/text-table.ts';
 import {
   getNumber,
   getString,
@@ -69,7 +71,7 @@ import { poolsOfSite, type ServersToPlan } from './plan-partitions.ts';
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
 const POLICIES = 'auto,culling,culling-saved,reservation,notebookos,plain-sharing';
-/** Further alternatives for a log of batch jobs. They can spread a job over several servers. */
+/** The policies for batch jobs. They can spread a job over several servers. */
 const JOB_POLICIES = 'batch-easy,batch-fcfs';
 const DAILY_WAIT_MINUTES = 5;
 const TARGET: ServiceLevelTarget = {
@@ -85,7 +87,11 @@ const MIN_OTHER_SHARE = 0.05;
  * Codes of the trace importer's notes that are not shown as warnings, because the report's list of
  * assumptions already covers them.
  */
-const ROUTINE_NOTES = ['interval-inferred', 'sessions'];
+const ROUTINE_NOTES = ['interval-inferred', 'sessions', 'job-parts'];
+/** Codes of the notes that say how the log was read and call for no action. They are assumptions. */
+const ASSUMPTION_NOTES = ['times-assumed', 'spread'];
+/** Sessions that compute for this share of the time in which they hold GPUs are batch jobs. */
+const MIN_BATCH_BUSY_SHARE = 0.99;
 
 /**
  * `nbos plan --trace`: reports how many servers a site needs, from its exported logs and metrics.
@@ -102,13 +108,15 @@ export async function planCapacityFromSiteLogs(given: ParsedArguments): Promise<
     traceSpecFromFlags(given, requireString(given, 'trace')),
   );
   const chosen = mergeOptions(loaded.recordedOn, ...layers);
-  const known = clusterOptionsForTrace(loaded, layers);
+  const options = clusterOptionsForTrace(loaded, layers);
+  const listed = listedHostCount(chosen.hostTypes ?? []);
+  const known = { ...(listed !== undefined && { hosts: listed }), ...options };
   const { trace, cpuWork } = withoutCpuWork(loaded.trace);
   const site = { ...loaded, trace, chosen, known, leftOut: cpuWork === undefined ? [] : [cpuWork] };
   const hasPartitions = trace.sessions.partition !== undefined;
   const reports: SiteCapacityReport[] = [];
   for (const servers of hasPartitions ? poolsOfSite(site) : [site])
-    reports.push(await planServers(given, servers, target));
+    reports.push(await planServers(given, servers, target, isBatchLog(site)));
   const json = hasPartitions ? { pools: reports } : reports[0]!;
   if (out !== undefined) {
     const command = quotedCommandLine();
@@ -124,16 +132,15 @@ async function planServers(
   given: ParsedArguments,
   loaded: ServersToPlan,
   target: ServiceLevelTarget,
+  isBatch: boolean,
 ): Promise<SiteCapacityReport> {
   const { trace, site, chosen, known } = loaded;
   const named = getString(given, 'policies');
   const owned = demandHosts(known);
   const config = { ...SCENARIOS.fixed, ...known };
   const isJobLog = jobNames(trace) !== undefined;
-  const names = parseCommaList(
-    'policies',
-    named ?? (isJobLog ? `${POLICIES},${JOB_POLICIES}` : POLICIES),
-  );
+  const forNotebooks = isJobLog ? `${POLICIES},${JOB_POLICIES}` : POLICIES;
+  const names = parseCommaList('policies', named ?? (isBatch ? JOB_POLICIES : forNotebooks));
   const clusters: FixedCluster[] = [];
   for (const name of names)
     clusters.push({
@@ -149,6 +156,7 @@ async function planServers(
   const main = fits.findIndex((fit) => !isTraceOversizeError(fit));
   if (refusal !== undefined && (named !== undefined || main === -1)) throw refusal;
   const policies = names.filter((_, at) => !isTraceOversizeError(fits[at]));
+  const hasKernels = clusters.some(({ policy }) => policy.container === 'session');
   const usual = fixedConfig(clusters[main]!);
   const question = { trace, policies, hosts, config, target, seeds };
   const search = (): Promise<SitePlan> => {
@@ -169,7 +177,10 @@ async function planServers(
       usefulHosts !== undefined && (at === 0 || JOB_POLICIES.split(',').includes(name)),
   );
   const slowest = minBy(tooSlow, ({ dailyWaitMinutes }) => [-dailyWaitMinutes]);
-  const loosened = target === TARGET && slowest ? loosenedTarget(slowest) : undefined;
+  // A slow alternative only misses the target. It must not loosen the target of the main policy.
+  const isMainTooSlow = tooSlow[0] === plan.policies[0];
+  const unit = isBatch ? 'job' : 'cell';
+  const loosened = target === TARGET && isMainTooSlow ? loosenedTarget(slowest!, unit) : undefined;
   if (loosened !== undefined) {
     question.target = loosened.target;
     plan = await search();
@@ -182,7 +193,11 @@ async function planServers(
     .map(({ policy }) => policy.name);
   const oversize = (fits[main] as ImportNote[]).find(({ code }) => code.startsWith('oversize-'));
   const tooSmall = smallRecordWarning(question, spanMs);
-  const changedWork = notes.filter(({ share }) => share !== undefined).map(importNoteText);
+  const changedWork = notes.filter(({ share }) => share !== undefined).map(noteText);
+  const assumed = notes.filter(({ code }) => ASSUMPTION_NOTES.includes(code));
+  const doubtful = notes.filter(
+    (note) => !ROUTINE_NOTES.includes(note.code) && !assumed.includes(note),
+  );
   const waits = await compareWithRecordedWaits(
     trace,
     { config, hosts },
@@ -193,6 +208,7 @@ async function planServers(
     waits: waits ?? null,
     unusedLogFacts: waits === undefined ? [] : unusedLogFactsOf(loaded),
     ...plan,
+    isBatch,
     hosts,
     otherWork,
     oversizeShare: oversize?.share ?? 0,
@@ -201,19 +217,33 @@ async function planServers(
     spanMs,
     gpuHours: gpuHoursOf(trace, servers, spanMs),
     assumptions: [
-      ...assumptionsOf(question, usual, chosen, site),
+      ...assumptionsOf(question, usual, { chosen, site, isBatch, hasKernels }),
+      ...new Set(assumed.map(({ message }) => `${message[0]!.toUpperCase()}${message.slice(1)}.`)),
       ...(waits === undefined ? [] : [COMPARISON_TEXT]),
       ...loaded.leftOut,
     ],
     warnings: [
       ...(refusal === undefined ? [] : [unableText(unable, refusal)]),
-      ...new Set(notes.filter(({ code }) => !ROUTINE_NOTES.includes(code)).map(importNoteText)),
+      ...new Set(doubtful.map(noteText)),
       ...(loosened === undefined ? [] : [loosened.warning]),
       ...(isJobLog && waits === undefined ? [NO_WAITS_WARNING] : []),
-      ...[tooSmall, ...doubtsOf(trace, chosen, site)].filter(Boolean),
+      ...[tooSmall, ...doubtsOf(trace, chosen, site, hasKernels)].filter(Boolean),
     ],
     mainWarnings: [...new Set(changedWork), tooSmall].filter(Boolean),
   };
+}
+
+/** Whether each session is one job that computes from start to end, so that no notebook is idle. */
+function isBatchLog({ trace, site }: ServersToPlan): boolean {
+  if (site !== undefined || jobNames(trace) === undefined) return false;
+  return totalCellGpuMillisMs(trace) >= MIN_BATCH_BUSY_SHARE * heldGpuMillisMs(trace);
+}
+
+/** Words an importer's note for a reader of the report: without its code and without directories. */
+function noteText({ message, count, first }: ImportNote): string {
+  const [file = '', ...position] = first.split(':');
+  const place = isAbsolute(file) ? [basename(file), ...position].join(':') : first;
+  return first === '' ? message : `${message} (${formatShortNumber(count)}, first: ${place})`;
 }
 
 function unusedLogFactsOf({ notes, trace }: ServersToPlan): UnusedLogFact[] {
@@ -230,15 +260,18 @@ function unusedLogFactsOf({ notes, trace }: ServersToPlan): UnusedLogFact[] {
  * Replaces TARGET where even idle servers miss it, as when kernels run few cells or users submit
  * many jobs. The argument is the policy with the longest wait on such servers.
  */
-function loosenedTarget({ name, dailyWaitMinutes: idleMinutes }: ClusterSizing): {
+function loosenedTarget(
+  { name, dailyWaitMinutes: idleMinutes }: ClusterSizing,
+  unit: 'job' | 'cell',
+): {
   target: ServiceLevelTarget;
   warning: string;
 } {
   const isAboveLimit = idleMinutes >= DAILY_WAIT_MINUTES;
   const limit = DAILY_WAIT_MINUTES + (isAboveLimit ? Math.ceil(idleMinutes) : 0);
   const warning = isAboveLimit
-    ? `under the policy ${name}, on any number of servers, a user waits ${minutesText(idleMinutes)} minutes a day for kernels to start and models to load. The plan allows ${limit} minutes a day in all, and sets no limit for single cells.`
-    : 'on no number of servers do 99 % of the cells start within 30 s, because starting kernels and loading models take longer. The plan limits only the minutes waited a day.';
+    ? `under the policy ${name}, on any number of servers, a user waits ${minutesText(idleMinutes)} minutes a day for containers to start and models to load. The plan allows ${limit} minutes a day in all, and sets no limit for single ${unit}s.`
+    : `under the policy ${name}, starting a container and loading a model can take over 30 s even on idle servers. So the plan limits only the minutes waited a day, and not the wait of single ${unit}s.`;
   return {
     target: { ...parseTarget(`daily_wait_minutes<${limit}`), dailyWaitMinutes: limit },
     warning,
@@ -289,7 +322,7 @@ function demandHosts({ hosts, gpusPerHost, hostTypes }: PartialConfig): number {
   throw new NbosError(
     'usage',
     'plan: the files do not say how many servers and GPUs the site has',
-    'Add --hosts and --gpus-per-host, or --gpu-metrics with the labels Hostname (or hostname) and gpu.',
+    'Add --hosts and --gpus-per-host, or --config with hostTypes that each have maxHosts, or --gpu-metrics with the labels Hostname (or hostname) and gpu.',
   );
 }
 
@@ -320,18 +353,22 @@ function otherWorkOf(
   return { gpus, gpuHours, servers: count, isCovered: taken >= gpus };
 }
 
+/** The GPU time that all sessions hold while they are open, in thousandths of a GPU times ms. */
+function heldGpuMillisMs({ sessions, shapes }: Trace): number {
+  const { count, shape, startMs, endMs } = sessions;
+  let held = 0;
+  for (let s = 0; s < count; s++) held += shapes[shape[s]!]!.gpuMillis * (endMs[s]! - startMs[s]!);
+  return held;
+}
+
 function gpuHoursOf(
   trace: Trace,
   servers: number[],
   spanMs: number,
 ): SiteCapacityReport['gpuHours'] {
-  const { count, shape, startMs, endMs } = trace.sessions;
-  let held = 0;
-  for (let s = 0; s < count; s++)
-    held += trace.shapes[shape[s]!]!.gpuMillis * (endMs[s]! - startMs[s]!);
   return {
     owned: (servers.reduce((sum, gpus) => sum + gpus) * spanMs) / HOUR_MS,
-    held: held / 1000 / HOUR_MS,
+    held: heldGpuMillisMs(trace) / 1000 / HOUR_MS,
     used: totalCellGpuMillisMs(trace) / 1000 / HOUR_MS,
   };
 }
@@ -339,9 +376,21 @@ function gpuHoursOf(
 function assumptionsOf(
   { target, seeds, trace }: SitePlanRequest,
   config: Config,
-  chosen: PartialConfig,
-  site: RecordedSite | undefined,
+  {
+    chosen,
+    site,
+    isBatch,
+    hasKernels,
+  }: Pick<ServersToPlan, 'chosen' | 'site'> & { isBatch: boolean; hasKernels: boolean },
 ): string[] {
+  const work = isBatch
+    ? pluralize(trace.cells.count, 'job')
+    : `${pluralize(trace.sessions.count, 'session')} with ${pluralize(trace.cells.count, 'cell')}`;
+  const ofKernels = [
+    `Where cells share a GPU, it has ${config.gpuSizeMb / 1000} GB (--gpu-gb), and the time by which they slow each other counts as waiting.`,
+    `Where idle notebooks are stopped, that happens after ${formatDuration(config.reclaimAfterMs)}. The time to compute lost variables again is not counted.`,
+    "Out-of-memory errors are limited only by a target such as --target 'oom_errors<1'.",
+  ];
   const wait = `users wait at most ${target.dailyWaitMinutes} minutes a day on average`;
   const start = target === TARGET ? ', and 99 % of the cells start within 30 s' : '';
   const goal = target.dailyWaitMinutes === undefined ? target.text : wait + start;
@@ -359,12 +408,10 @@ function assumptionsOf(
   return [
     `The target: ${goal} (--target), in each of ${pluralize(seeds, 'simulation')}. ${LOCKOUT_RULE_TEXT} The tables show the worst values.`,
     `You have ${serversByGpuCountText(servers)}, ${origin}.${mixed}${cores} No server is set aside for failures.${floor}`,
-    `The record is taken to be typical: ${pluralize(trace.sessions.count, 'session')} with ${pluralize(trace.cells.count, 'cell')}.${sampling || ''}`,
+    `The record is taken to be typical: ${work}.${sampling || ''}`,
     `Models take ${modelSizeText(trace, config, site)}. Storage reads ${config.storeReadMbPerS} MB/s and writes ${config.storeWriteMbPerS} MB/s. The times to free a GPU are estimates.`,
-    `Where cells share a GPU, it has ${config.gpuSizeMb / 1000} GB (--gpu-gb), and the time by which they slow each other counts as waiting.`,
-    `Where idle notebooks are stopped, that happens after ${formatDuration(config.reclaimAfterMs)}. The time to compute lost variables again is not counted.`,
+    ...(hasKernels ? ofKernels : []),
     'Further users work like the recorded ones, on the same days and up to two hours earlier or later (less, if the record is shorter than a day). They may add two hours a week to the wait of the worst-off user.',
-    "Out-of-memory errors are limited only by a target such as --target 'oom_errors<1'.",
   ];
 }
 
@@ -386,9 +433,14 @@ function smallRecordWarning({ trace, target }: SitePlanRequest, spanMs: number):
   );
 }
 
-function doubtsOf(trace: Trace, chosen: PartialConfig, site: RecordedSite | undefined): string[] {
+function doubtsOf(
+  trace: Trace,
+  chosen: PartialConfig,
+  site: RecordedSite | undefined,
+  hasKernels: boolean,
+): string[] {
   const doubts = [modelSizeWarning(chosen, site)];
-  if (site === undefined)
+  if (site === undefined && hasKernels)
     doubts.push(
       'the time for which GPUs were busy is assumed, not measured. A real site can measure it with --gpu-metrics or nbos trace recorder.',
     );

@@ -37,6 +37,17 @@ export function taskCompletionMs(execution: Readonly<FinishedExecution>): number
   return sum;
 }
 
+/**
+ * Whether a cell waited for no queue, migration, container or host. A container that starts in no
+ * time, as with --ideal, is no wait. `delayMs` is undefined for a cell that did not complete.
+ */
+export function gotGpusImmediately(
+  execution: Readonly<FinishedExecution>,
+  delayMs: number | undefined,
+): boolean {
+  return execution.immediate || delayMs === 0;
+}
+
 /** Writes one execution's values for cells.csv into `row`, so that callers can reuse one array. */
 export function fillCellRow(
   row: CsvField[],
@@ -59,7 +70,7 @@ export function fillCellRow(
   row[at++] = facts.status;
   row[at++] = execution.reason;
   row[at++] = facts.warmup ? 1 : 0;
-  row[at++] = execution.immediate ? 1 : 0;
+  row[at++] = gotGpusImmediately(execution, done ? delay : undefined) ? 1 : 0;
   row[at++] = execution.reused ? 1 : 0;
   row[at++] = execution.attempt;
   row[at++] = execution.migrations;

@@ -73,7 +73,7 @@ async function conclude(rows: readonly ResultRow[]): Promise<Findings> {
       curvesFigure(
         'scale',
         'By number of hosts',
-        'Sessions grow with the number of hosts. Bands are 95 % confidence intervals over seeds.',
+        'Sessions grow with the number of hosts. Vertical lines are 95 % confidence intervals over seeds.',
         { label: 'Most hosts of 8 GPUs (logarithmic)', log: true },
         measures,
       ),

@@ -220,7 +220,7 @@ function peopleFigure(people: readonly VariantResult[]): Figure {
   return curvesFigure(
     'people',
     'Fewer people on the same server',
-    'Bands are 95 % intervals.',
+    'Vertical lines are 95 % intervals.',
     { label: 'people' },
     [
       {

@@ -173,7 +173,7 @@ export function sweepFigures(rows: readonly ResultRow[]): Figure[] {
       curvesFigure(
         `sweep-${part.sweep.name}`,
         part.sweep.title,
-        'All other options at their defaults. Bands are 95 % confidence intervals over seeds.',
+        'All other options at their defaults. Vertical lines are 95 % confidence intervals over seeds.',
         { label: part.sweep.axis },
         MEASURES.map((measure) => {
           const { title, unit, scale } = measureDisplayFormat(measure);

@@ -1,5 +1,6 @@
 import { formatDuration } from '../../core/config/duration.ts';
 import { pluralize } from '../../core/number-text.ts';
+import { minutesText } from '../../sim/record/measures.ts';
 import type { ResultTable } from '../report/findings.ts';
 import type { WaitComparison, WaitStatistics } from './recorded-waits.ts';
 
@@ -55,19 +56,25 @@ export function waitComparisonSentences(
 }
 
 export function waitComparisonTable(compared: readonly ComparedServers[]): ResultTable {
-  const row = (label: string, { meanMs, medianMs, p95Ms, maxMs }: WaitStatistics): string[] => [
+  const row = (
+    label: string,
+    { meanMs, medianMs, p95Ms, maxMs }: WaitStatistics,
+    { jobs, userDays }: WaitComparison,
+  ): string[] => [
     label,
     ...[meanMs, medianMs, p95Ms, maxMs].map(timeText),
+    userDays ? minutesText((jobs * meanMs) / 60_000 / userDays) : '-',
   ];
   return {
     name: 'waits',
     title: "Waits on today's servers",
-    columns: ['waits', 'mean', 'median', '95th percentile', 'longest'],
-    rows: compared.flatMap(({ name, waits: { recorded, simulated } }) => {
+    columns: ['waits', 'mean', 'median', '95th percentile', 'longest', 'minutes per user and day'],
+    rows: compared.flatMap(({ name, waits }) => {
+      const { recorded, simulated } = waits;
       const of = name === undefined ? '' : `${name}, `;
       return [
-        row(`${of}in the log`, recorded),
-        ...(simulated === null ? [] : [row(`${of}simulated`, simulated)]),
+        row(`${of}in the log`, recorded, waits),
+        ...(simulated === null ? [] : [row(`${of}simulated`, simulated, waits)]),
       ];
     }),
   };

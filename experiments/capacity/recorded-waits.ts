@@ -28,6 +28,8 @@ export interface WaitComparison {
   readonly recorded: WaitStatistics;
   /** null if the servers cannot run some job of the log */
   readonly simulated: WaitStatistics | null;
+  /** the days on which a user submitted a job, added up over users; absent without a simulation */
+  readonly userDays?: number;
   /** how the simulated mean compares with the recorded one; null without a simulation */
   readonly verdict: 'close' | 'shorter' | 'longer' | null;
 }
@@ -69,7 +71,8 @@ export async function compareWithRecordedWaits(
     p95Ms: Number(summary['delay_p95_ms']),
     maxMs: Number(summary['delay_max_ms']),
   };
-  return { ...recorded, simulated, verdict: verdictOf(simulated.meanMs, recorded.recorded.meanMs) };
+  const verdict = verdictOf(simulated.meanMs, recorded.recorded.meanMs);
+  return { ...recorded, simulated, userDays: Number(summary['user_days']), verdict };
 }
 
 function verdictOf(simulatedMs: number, recordedMs: number): WaitComparison['verdict'] {

@@ -24,6 +24,8 @@ import { NO_NOTEBOOK_OVERLAP_WARNING } from './small-workload-warning.ts';
 /** Everything that `nbos plan --trace` reports on a site, or on one pool of its partitions. */
 export interface SiteCapacityReport extends SitePlan {
   readonly partitions?: readonly string[] | undefined;
+  /** true if the log has only batch jobs, and no notebooks that could be idle */
+  readonly isBatch: boolean;
   /** null if the log does not say how long jobs waited */
   readonly waits: WaitComparison | null;
   readonly unusedLogFacts: readonly UnusedLogFact[];
@@ -79,14 +81,14 @@ function within(ms: number): string {
 
 function needText(
   sizing: ClusterSizing,
-  { hosts: owned, isLowerBound }: SiteCapacityReport,
+  { hosts: owned, isLowerBound, isBatch }: SiteCapacityReport,
 ): string {
   const [label, servers] = [labelOf(sizing), pluralize(sizing.hosts, 'server')];
-  const delay = `a user waits ${minutesText(sizing.dailyWaitMinutes)} minutes a day, the worst-off user ${minutesText(sizing.worstUserDailyWaitMinutes)}, and 99 % of the cells start within ${within(sizing.delayP99Ms)}`;
+  const delay = `a user waits ${minutesText(sizing.dailyWaitMinutes)} minutes a day, the worst-off user ${minutesText(sizing.worstUserDailyWaitMinutes)}, and 99 % of the ${isBatch ? 'jobs' : 'cells'} start within ${within(sizing.delayP99Ms)}`;
   const floor =
     sizing.usefulHosts === undefined
       ? ` The search stops at ${MAX_SITE_GROWTH_FACTOR} times your servers (--hosts), or at the limits of hostTypes.`
-      : ` Beyond ${pluralize(sizing.usefulHosts, 'server')}, more hardly help: starting kernels and loading models take that long. Try a looser --target.`;
+      : ` Beyond ${pluralize(sizing.usefulHosts, 'server')}, more hardly help: starting containers and loading models take that long. Try a looser --target.`;
   if (!sizing.isMet) return `${label} misses the target even on ${servers}: ${delay}.${floor}`;
   const need =
     sizing.hosts === owned ? `the ${servers} that you have` : `${servers} instead of ${owned}`;
@@ -129,6 +131,11 @@ function answerOf(report: SiteCapacityReport): string[] {
           `The rest of this page is for the policy ${main.name}. ${needText(main, report)}`,
         ];
   const sentences = [oversizeText(report) + otherWorkText(report) + first, ...others];
+  const today = main.todayDailyWaitMinutes ?? undefined;
+  if (today !== undefined && main.hosts !== hosts)
+    sentences.push(
+      `On today's ${pluralize(hosts, 'server')}, a user waits ${minutesText(today)} minutes a day under the policy ${main.name}, including the time to start containers and load models.`,
+    );
   if (report.isLowerBound) sentences.push(LOWER_BOUND);
   if (main.moreUsers !== null)
     sentences.push(
@@ -145,6 +152,28 @@ function answerOf(report: SiteCapacityReport): string[] {
       `Without standby replicas, ${labelOf(main)} needs ${report.isLowerBound ? 'at least' : 'only'} ${pluralize(single.hosts, 'server')}.`,
     );
   return sentences;
+}
+
+/** The servers of all pools together, under the first policy that can run the work of each. */
+function totalOf(reports: readonly SiteCapacityReport[]): Block[] {
+  if (reports.length < 2 || reports.some(({ isApart }) => isApart)) return [];
+  const sizings = reports[0]!.policies
+    .map(({ name }) =>
+      reports.flatMap(({ policies }) => policies.filter((each) => each.name === name)),
+    )
+    .find(({ length }) => length === reports.length);
+  if (sizings === undefined) return [];
+  const sum = (parts: readonly { hosts: number }[]): number =>
+    parts.reduce((all, { hosts }) => all + hosts, 0);
+  const missed = reports.filter((_, at) => !sizings[at]!.isMet).map(nameOf);
+  const atLeast = reports.some(({ isLowerBound }) => isLowerBound) ? 'at least ' : '';
+  const need =
+    missed.length > 0
+      ? `misses the target in ${missed.join(' and ')}, so there is no total`
+      : `needs ${atLeast}${pluralize(sum(sizings), 'server')}, and you have ${sum(reports)}`;
+  return [
+    { kind: 'answer', lines: [`For all partitions together: ${labelOf(sizings[0]!)} ${need}.`] },
+  ];
 }
 
 function hoursOf({
@@ -169,7 +198,7 @@ function hoursTitle(report: SiteCapacityReport): string {
   return `GPU-hours in the recorded ${formatDuration(report.spanMs)}${of}`;
 }
 
-function tablesOf({ policies, variations, hosts }: SiteCapacityReport): ResultTable[] {
+function tablesOf({ policies, variations, hosts, isBatch }: SiteCapacityReport): ResultTable[] {
   const columns = ['servers', 'minutes per user and day', 'worst-off user', '99 % start within'];
   const missed = ({ hosts: max, usefulHosts }: ClusterSizing): string =>
     usefulHosts === undefined
@@ -191,12 +220,12 @@ function tablesOf({ policies, variations, hosts }: SiteCapacityReport): ResultTa
       columns: [
         'policy',
         ...columns,
-        'variables lost',
+        ...(isBatch ? [] : ['variables lost']),
         `more users on ${pluralize(hosts, 'server')}`,
       ],
       rows: policies.map((each) => [
         ...cells(each),
-        pluralize(each.stateLosses, 'time'),
+        ...(isBatch ? [] : [pluralize(each.stateLosses, 'time')]),
         room(each),
       ]),
     },
@@ -259,6 +288,7 @@ function blocksOf(reports: readonly SiteCapacityReport[]): Block[] {
   const pointer = `See also the ${pluralize(later.length, 'warning')} below the tables.`;
   return [
     ...comparisonBlocks(reports),
+    ...totalOf(reports),
     ...answers,
     {
       kind: 'caveats',

@@ -75,6 +75,11 @@ export interface PolicySizing extends ClusterSizing {
   readonly moreUsers: number | null;
   /** true if `moreUsers` is the largest number that the search tries, so even more users may fit */
   readonly isAtLimit: boolean;
+  /**
+   * Minutes waited per user and day on the site's current servers, in the worst seed. Only the
+   * first policy has it; null if those servers cannot run some job.
+   */
+  readonly todayDailyWaitMinutes?: number | null;
 }
 
 /** The result of `planSite`: the servers needed under each policy and under changed assumptions. */
@@ -93,6 +98,7 @@ export interface SitePlan {
 /** One search of a site's plan: for a policy, or for the first policy under a changed assumption. */
 interface SiteSearch extends Omit<SitePlanRequest, 'policies'> {
   readonly policy: string;
+  readonly isMain?: boolean;
   readonly variation?: Variation;
 }
 
@@ -129,11 +135,13 @@ export async function planSite(
   const users = sessionsByUser(question.trace).length;
   const isApart = notebooksNeverOverlap(question.trace);
   const { policy } = await resolvePolicy(policies[0]!, { fixed: true });
-  const variations = variationsOf(fixedConfig({ ...asked, policy }), users).filter(
-    ({ moreUsers }) => !isApart || moreUsers === undefined,
-  );
+  const variations = variationsOf(
+    fixedConfig({ ...asked, policy }),
+    users,
+    policy.container === 'session',
+  ).filter(({ moreUsers }) => !isApart || moreUsers === undefined);
   const searches = [
-    ...policies.map((each) => ({ ...asked, policy: each })),
+    ...policies.map((each, at) => ({ ...asked, policy: each, isMain: at === 0 })),
     ...variations.map((variation) => ({ ...asked, policy: policies[0]!, variation })),
   ];
   const sizings = await runSearches(SITE_SIZING_SEARCH_TASK, searches, options);
@@ -153,11 +161,12 @@ export const SITE_SIZING_SEARCH_TASK: CapacitySearchTask<SiteSearch, ClusterSizi
       const trials = new Trials({ ...search, policy }, search, signal);
       if (search.variation !== undefined) return size(search.variation.name, search, trials);
       const room = await roomForUsers(search, trials);
-      return { ...(await size(policy.name, search, trials)), ...room };
+      const today = search.isMain && { todayDailyWaitMinutes: await waitToday(search, trials) };
+      return { ...(await size(policy.name, search, trials)), ...room, ...today };
     },
   };
 
-function variationsOf(usual: Config, users: number): Variation[] {
+function variationsOf(usual: Config, users: number, hasKernels: boolean): Variation[] {
   const models = (name: string, factor: number): Variation => ({
     name,
     modelFactor: factor,
@@ -179,7 +188,9 @@ function variationsOf(usual: Config, users: number): Variation[] {
     models('models a quarter as large', 1 / 4),
     models('models four times as large', 4),
     { name: 'storage a quarter as fast', config: slowStore },
-    { name: 'the driver cannot park idle processes', config: { parking: false } },
+    ...(hasKernels
+      ? [{ name: 'the driver cannot park idle processes', config: { parking: false } }]
+      : []),
     ...(usual.replicas > 1 ? [{ name: 'no standby replicas', config: { replicas: 1 } }] : []),
   ];
 }
@@ -260,6 +271,12 @@ class Trials {
 
 function worstOf(summaries: readonly RunSummary[], column: string): number {
   return summaries.reduce((max, summary) => Math.max(max, Number(summary[column])), 0);
+}
+
+async function waitToday({ hosts }: SiteSearch, trials: Trials): Promise<number | null> {
+  const summaries = await trials.all(hosts);
+  if (summaries.length === 0) return null;
+  return Math.max(...summaries.map((each) => dailyWaitOrLostMinutes(each)));
 }
 
 async function roomForUsers(

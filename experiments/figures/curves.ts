@@ -24,7 +24,7 @@ export interface CurveAxis {
 
 /**
  * Plots metrics against a numeric parameter such as cluster size: one panel per metric, and one
- * line with a confidence band per policy.
+ * line with confidence intervals per policy.
  */
 export function curvesFigure(
   name: string,
@@ -40,7 +40,7 @@ export function curvesFigure(
     ticks: spacedTicks(xs.map(place), 250),
     tickFormat: (tick: number) =>
       formatThreeDigits(axis.log ? Math.round(2 ** tick * 1e6) / 1e6 : tick),
-    inset: 8,
+    inset: 14,
   };
   const panel = (measure: CurvePanelData, styles: SeriesStyles) =>
     drawLineChart({

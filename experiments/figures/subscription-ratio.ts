@@ -7,9 +7,7 @@ import { downsampleMeans, type RunPlotData, timeAxis } from './run-plot-data.ts'
  * Plots each run's subscription ratio (GPUs promised to kernels over GPUs provisioned) over time,
  * and the limit above which the scheduler refuses a placement.
  */
-export function subscriptionFigure(all: readonly RunPlotData[]): Figure {
-  const subscribed = all.filter((run) => run.timeline.subscriptionRatio.some((ratio) => ratio > 0));
-  const runs = subscribed.length > 0 ? subscribed : all;
+export function subscriptionFigure(runs: readonly RunPlotData[]): Figure {
   const title = 'Subscription ratio over time';
   const { label, perMs } = timeAxis(runs);
   const panel = (
@@ -37,7 +35,7 @@ export function subscriptionFigure(all: readonly RunPlotData[]): Figure {
     title,
     caption:
       'GPUs that placed replicas subscribe to, divided by GPUs provisioned × replicas of a kernel. Above 1, hosts have promised more GPUs than they have. The limit is demanded / busy GPUs, smoothed and capped: a placement that would exceed it is refused. ' +
-      `Policies whose containers end with each cell ${subscribed.length > 0 ? 'are left out' : 'subscribe to none'}.`,
+      'Policies whose containers end with each cell are left out.',
     policies: runs.map((run) => run.label),
     draw: (styles) => [
       panel(styles, 'Subscription ratio', 'subscriptionRatio'),

@@ -231,10 +231,35 @@ function optionSet(set: Record<string, unknown>, where: string, cluster = false)
   return { label: cluster ? clusterLabel(rest) : formatOptionSet(rest), config };
 }
 
-/** The label of a cluster in reports, such as `30x8 fixed`. */
-export function clusterLabel(set: Readonly<Record<string, unknown>>): string {
+interface ClusterSize {
+  readonly hosts?: number | undefined;
+  readonly gpusPerHost?: number | undefined;
+  readonly hostTypes?: readonly { readonly gpus: number; readonly maxHosts?: number }[] | undefined;
+}
+
+/** Hosts times their GPUs, such as `30x8` or `4x8+2x4`. Host types are filled in their order. */
+function sizeLabel({ hosts, gpusPerHost = 8, hostTypes = [] }: ClusterSize): string {
+  if (hosts === undefined) return 'default';
+  const countByGpus = new Map<number, number>();
+  let unfilled = hosts;
+  for (const { gpus, maxHosts = hosts } of hostTypes) {
+    const count = Math.min(unfilled, maxHosts);
+    if (count > 0) countByGpus.set(gpus, (countByGpus.get(gpus) ?? 0) + count);
+    unfilled -= count;
+  }
+  if (countByGpus.size === 0) return `${hosts}x${gpusPerHost}`;
+  return Array.from(countByGpus, ([gpus, count]) => `${count}x${gpus}`).join('+');
+}
+
+/** The label of a run's cluster, without the run's other options. */
+export function clusterLabelOfConfig(config: PartialConfig): string {
+  return config.fixed ? `${sizeLabel(config)} fixed` : sizeLabel(config);
+}
+
+/** The label of an experiment's cluster in reports, such as `30x8 fixed`. */
+function clusterLabel(set: Readonly<Record<string, unknown>>): string {
   const { hosts, gpusPerHost, fixed, ...rest } = set;
-  const size = hosts === undefined ? 'default' : `${hosts}x${gpusPerHost ?? 8}`;
+  const size = sizeLabel({ hosts, gpusPerHost, hostTypes: rest['hostTypes'] } as ClusterSize);
   return [size, fixed === true ? 'fixed' : '', formatOptionSet(rest)].filter(Boolean).join(' ');
 }
 

@@ -16,7 +16,7 @@ const TIME_UNITS = [
   { unit: 'seconds', ms: 1_000 },
 ] as const;
 const CAPTION =
-  'The time from the submission of a cell or job until it starts. Points are means over seeds, and bands their 95 % confidence intervals.';
+  'The time from the submission of a cell or job until it starts. Points are means over seeds, and vertical lines their 95 % confidence intervals. The policies are drawn slightly apart at each rate.';
 
 /** The figure of waiting against the arrival rate, or none if no trace was run at several rates. */
 export function arrivalRateFigures(rows: readonly ResultRow[]): Figure[] {

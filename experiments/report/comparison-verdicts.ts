@@ -7,6 +7,7 @@ const COMPARED = {
   medianDelayMs: 'delay_p50_ms',
   p99DelayMs: 'delay_p99_ms',
   meanTctMs: 'tct_mean_ms',
+  p99TctMs: 'tct_p99_ms',
   dailyLostMinutes: 'daily_lost_minutes',
   worstUserDailyLostMinutes: 'worst_user_daily_lost_minutes',
 } as const;
@@ -40,6 +41,7 @@ export interface Verdict {
   readonly p95DelayMs?: number;
   readonly p99DelayMs?: number;
   readonly meanTctMs?: number;
+  readonly p99TctMs?: number;
   /** minutes waited per user and day, suspension included; absent in older reports */
   readonly dailyWaitMinutes?: number;
   readonly worstUserDailyWaitMinutes?: number;
@@ -80,6 +82,7 @@ export function verdictsOf(comparisons: readonly Comparison[]): Verdict[] {
       p95DelayMs: findComparedMeasure(compared, 'delay_p95_ms').value.mean,
       p99DelayMs: findComparedMeasure(compared, 'delay_p99_ms').value.mean,
       meanTctMs: findComparedMeasure(compared, 'tct_mean_ms').value.mean,
+      p99TctMs: findComparedMeasure(compared, 'tct_p99_ms').value.mean,
       dailyWaitMinutes: findComparedMeasure(compared, 'daily_wait_minutes').value.mean,
       worstUserDailyWaitMinutes: findComparedMeasure(compared, 'worst_user_daily_wait_minutes')
         .value.mean,

@@ -23,6 +23,7 @@ import {
 import { comparisonLabel, verdictsOf } from './comparison-verdicts.ts';
 import type { Findings, ResultTable } from './findings.ts';
 import { policyFigures, rowsOfFirstSetting } from './run-figures.ts';
+import { summarizeVerdicts } from './summary-text.ts';
 
 const BARS = ['paid_gpu_hours', 'delay_p50_ms', 'delay_p99_ms', 'immediate_share'] as const;
 const MAX_GROUPS_IN_BARS = 8;
@@ -43,13 +44,16 @@ export async function analyzePolicyComparison(rows: readonly ResultRow[]): Promi
       comparisonLabel(each, comparisons),
     ),
   );
-  const options = differingOptions(rowsOfFirstSetting(rows));
+  const verdicts = verdictsOf(comparisons);
+  const shownRows = rowsOfSetting(rows, comparisons, summarizeVerdicts(verdicts).setting);
+  const options = differingOptions(shownRows);
   const figures: Figure[] = arrivalRateFigures(rows);
   if (comparisons.length > 1 && comparisons.length <= MAX_GROUPS_IN_BARS)
     figures.push(settingBars(rows, comparisons));
-  figures.push(...(await policyFigures(rows)));
+  figures.push(...(await policyFigures(rows, shownRows)));
   return {
-    verdicts: verdictsOf(comparisons),
+    verdicts,
+    shownRows,
     tables: [
       ...overviews.flatMap(({ values, differences }) =>
         differences === undefined ? [values] : [values, differences],
@@ -72,6 +76,22 @@ export async function analyzePolicyComparison(rows: readonly ResultRow[]): Promi
       ...new Set(comparisons.flatMap(comparisonFootnotes)),
     ],
   };
+}
+
+/** The runs of the comparison that has this label, or else those of the first comparison. */
+function rowsOfSetting(
+  rows: readonly ResultRow[],
+  comparisons: readonly Comparison[],
+  label: string | undefined,
+): ResultRow[] {
+  const wanted = comparisons.find((each) => comparisonLabel(each, comparisons) === label);
+  const own = rows.filter(
+    ({ trace, cluster, options }) =>
+      trace.label === wanted?.trace &&
+      cluster.label === wanted.cluster &&
+      options.label === wanted.options,
+  );
+  return rowsOfFirstSetting(own.length > 0 ? own : rows);
 }
 
 /** Mean and confidence interval of every measure of every policy: intervals.csv. */
@@ -156,17 +176,19 @@ function settingBars(rows: readonly ResultRow[], comparisons: readonly Compariso
     'settings',
     'Headline measures by setting',
     'Each group is one trace, cluster and set of options. Bars are means over seeds, lines their 95 % confidence intervals.',
-    BARS.map(measureNamed).map((measure): BarPanelData => {
-      const { title, unit, scale } = measureDisplayFormat(measure);
-      return {
-        title,
-        unit,
-        values: groups.map((group) => ({
-          group: comparisonLabel(group, comparisons),
-          policy: group.policy,
-          value: scale(measureGroup(group, measure, partner).value),
-        })),
-      };
-    }),
+    BARS.map(measureNamed)
+      .map((measure): BarPanelData => {
+        const { title, unit, scale } = measureDisplayFormat(measure);
+        return {
+          title,
+          unit,
+          values: groups.map((group) => ({
+            group: comparisonLabel(group, comparisons),
+            policy: group.policy,
+            value: scale(measureGroup(group, measure, partner).value),
+          })),
+        };
+      })
+      .filter(({ values }) => values.some(({ value }) => value.mean > 0)),
   );
 }

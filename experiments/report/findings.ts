@@ -1,4 +1,5 @@
 import type { Figure } from '../figures/figure.ts';
+import type { ResultRow } from '../store/result-row.ts';
 import type { Verdict } from './comparison-verdicts.ts';
 
 /** A table of an experiment's results, shown in report.html and usually also written as CSV. */
@@ -18,6 +19,8 @@ export interface Findings {
   readonly finding?: string;
   readonly tables: readonly ResultTable[];
   readonly figures: readonly Figure[];
+  /** the runs that the detailed figures show; by default those of the first setting */
+  readonly shownRows?: readonly ResultRow[];
   /** the headline result of each policy; absent if the experiment does not compare policies */
   readonly verdicts?: readonly Verdict[];
   /** sentences for the top of the report and for the terminal */

@@ -5,9 +5,20 @@ import type { ComparedField, Verdict } from './comparison-verdicts.ts';
 
 /** A smaller share of GPU-hours is not named as a cost. */
 const NOTICED_SHARE = 0.02;
-/** A wait is named as a cost if it is longer by this factor, and by this time. */
-const NOTICED_FACTOR = 1.25;
+/** A time is named as a cost only if it is longer than the baseline's by this much. */
 const NOTICED_MS = 10_000;
+/** With one seed, no interval rules out chance, so a time must also be longer by this factor. */
+const ONE_SEED_FACTOR = 1.25;
+
+/** The words with which a sentence quotes each time of a verdict. */
+export const TIME_PHRASES = {
+  medianDelayMs: 'half of the cells started within',
+  p99DelayMs: '99 % of the cells started within',
+  meanTctMs: 'a cell was answered on average after',
+  p99TctMs: '99 % of the cells were answered within',
+} as const;
+
+type TimeField = keyof typeof TIME_PHRASES;
 
 function baselineOf(own: Verdict, all: readonly Verdict[]): Verdict | undefined {
   return all.find(({ policy, setting }) => policy === own.baseline && setting === own.setting);
@@ -43,23 +54,31 @@ export function costInGpuHours(own: Verdict): string {
   return ` ${own.policy} needed ${Math.round(-100 * own.savedShare)} % more GPU-hours for that.`;
 }
 
-/** The longest waits that a policy has caused while it saved GPU-hours. */
+/**
+ * Names the time, in any setting, that a policy has made longer than the baseline's by the largest
+ * ratio. Differences that may be chance do not count.
+ */
 export function costInWaiting(policy: string, all: readonly Verdict[]): string {
-  const waits = all
-    .filter((each) => each.policy === policy && each.savedShare > 0)
-    .filter((each) => !tiesWithBaseline(each, 'p99DelayMs'))
-    .map((each) => ({
-      each,
-      ms: each.p99DelayMs!,
-      baseMs: baselineOf(each, all)?.p99DelayMs ?? NaN,
-    }))
-    .filter(({ ms, baseMs }) => ms > NOTICED_FACTOR * baseMs && ms > baseMs + NOTICED_MS);
-  const [worst] = waits.sort((a, b) => b.ms - b.baseMs - (a.ms - a.baseMs));
+  const settings = all.filter((each) => each.policy === policy);
+  const costs = settings.flatMap((own) =>
+    (Object.keys(TIME_PHRASES) as TimeField[]).flatMap((field) => {
+      const ms = own[field] ?? Number.NaN;
+      const baseMs = baselineOf(own, all)?.[field] ?? Number.NaN;
+      const factor = (own.seeds ?? 1) > 1 ? 1 + NOTICED_SHARE : ONE_SEED_FACTOR;
+      const isLonger = ms > factor * baseMs && ms > baseMs + NOTICED_MS;
+      if (!isLonger || tiesWithBaseline(own, field)) return [];
+      const ratio = (ms + NOTICED_MS) / (baseMs + NOTICED_MS);
+      return { field, setting: own.setting, ms, baseMs, ratio };
+    }),
+  );
+  const [worst] = costs.sort((a, b) => b.ratio - a.ratio);
   if (worst === undefined) return '';
-  const { each, ms, baseMs } = worst;
+  const { field, setting, ms, baseMs } = worst;
   const time = distinctValueFormatter([ms, baseMs], (value, extra) =>
     durationLabel(value / 1000, 2 + extra),
   );
-  const where = each.setting && ` (${each.setting})`;
-  return ` But under ${policy}, 99 % of the cells started within ${time(ms)}, against ${time(baseMs)}${where}.`;
+  const count = costs.filter((each) => each.field === field).length;
+  const often = count > 1 ? `; longer in ${count} of ${settings.length} settings` : '';
+  const where = setting && ` (${setting}${often})`;
+  return ` But under ${policy}, ${TIME_PHRASES[field]} ${time(ms)}, against ${time(baseMs)}${where}.`;
 }

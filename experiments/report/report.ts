@@ -5,7 +5,7 @@ import { importNoteText, sortNotesByShare } from '../../traces/native/import-not
 import type { ImportNote, Trace } from '../../traces/native/trace.ts';
 import { RUN_FILE, readRun, removeRunFigures } from '../../traces/runs/run-folder.ts';
 import type { Figure } from '../figures/index.ts';
-import { clusterLabel } from '../matrix/matrix.ts';
+import { clusterLabelOfConfig } from '../matrix/matrix.ts';
 import { firstRunFolderIn } from '../store/manifest.ts';
 import type { ResultRow } from '../store/result-row.ts';
 import { type ComparisonIndex, readComparisonIndex } from './comparison-index.ts';
@@ -69,17 +69,16 @@ function rank(name: string): number {
 async function rowOf(folder: string, label?: string): Promise<ResultRow> {
   const { record, config, summary, policy } = await loadRun(folder);
   const { name = 'a trace', hash = '' } = (record['trace'] ?? {}) as Partial<Trace>;
-  const { hosts, gpusPerHost, fixed, seed } = config;
   return {
     matrix: '',
     trace: { label: name, spec: { path: hash } },
     policy: { label: label ?? policy, policy, config: {} },
     cluster: {
-      label: record['live'] ? 'live site' : clusterLabel({ hosts, gpusPerHost, fixed }),
+      label: record['live'] ? 'live site' : clusterLabelOfConfig(config),
       config: {},
     },
     options: { label: '', config: {} },
-    seed,
+    seed: config.seed,
     resample: false,
     reports: [],
     key: '',

@@ -26,11 +26,14 @@ import { readMemoryTimeline } from './memory-timeline.ts';
 const MAX_POLICIES = 8;
 
 /**
- * The figures that compare policies on the first trace, cluster and options. Summary figures show
- * means over all seeds; time series and distributions show the first seed.
+ * The figures that compare policies on the first trace, cluster and options of `shownRows`. Summary
+ * figures show means over all seeds; time series and distributions show the first seed.
  */
-export async function policyFigures(rows: readonly ResultRow[]): Promise<Figure[]> {
-  const groups = groupsShownInFigures(rows);
+export async function policyFigures(
+  rows: readonly ResultRow[],
+  shownRows = rows,
+): Promise<Figure[]> {
+  const groups = groupsShownInFigures(shownRows);
   const runs: RunPlotData[] = [];
   for (const { policy, rows: seeds } of groups)
     if (seeds[0]!.folder !== '') {
@@ -62,6 +65,9 @@ export async function policyFigures(rows: readonly ResultRow[]): Promise<Figure[
     footnote(`Curves: ${seed}. Dots: means of ${seeds} seeds, with 95 % intervals`),
   );
   const withTimeline = runs.filter((run) => run.timeline.timeMs.length > 1);
+  const subscribing = withTimeline.filter((run) =>
+    run.timeline.subscriptionRatio.some((ratio) => ratio > 0),
+  );
   const withCells = runs.filter((run) => run.delaysMs.length > 0);
   const money = first.rows[0]!.config.fixed ? costFigure : moneyFigure;
   const of = (
@@ -74,7 +80,8 @@ export async function policyFigures(rows: readonly ResultRow[]): Promise<Figure[
     ...(await memoryFigures(groups)).map(oneSeed),
     ...of(withTimeline, gpusOverTimeFigure, (all) => gpuHoursFigure(all, isBounded)).map(oneSeed),
     ...of(withCells, delayFigure, completionTimeFigure).map(bothSeeds),
-    ...of(withTimeline, subscriptionFigure, money).map(oneSeed),
+    ...of(subscribing, subscriptionFigure).map(oneSeed),
+    ...of(withTimeline, money).map(oneSeed),
     ...of(summed, overheadStepsFigure).map(allSeeds),
   ];
 }

@@ -1,7 +1,7 @@
 import { minutesText } from '../../sim/record/measures.ts';
 import { distinctValueFormatter, durationLabel, formatThreeDigits } from '../figures/index.ts';
 import type { ComparedField, Verdict } from './comparison-verdicts.ts';
-import { acrossSettings, costInGpuHours, costInWaiting } from './headline-context.ts';
+import { acrossSettings, costInGpuHours, costInWaiting, TIME_PHRASES } from './headline-context.ts';
 
 /**
  * With more policies than this, the report's opening sentences name only the best or worst ones.
@@ -17,6 +17,26 @@ export interface ReportSummary {
   readonly findings: readonly string[];
   /** reasons why the comparison may mislead */
   readonly caveats: readonly string[];
+  /** the setting from which the first finding quotes its numbers, if it quotes from only one */
+  readonly setting: string | undefined;
+}
+
+/** A finding on one policy in one setting, which may open a report. */
+interface Lead {
+  readonly text: string;
+  readonly setting: string;
+  /** the policy that `text` presents as no worse than the baseline, so that its cost must follow */
+  readonly favours?: string | undefined;
+  /** sentences on other policies and settings, which come after the cost */
+  readonly context?: string;
+}
+
+/** Words each lead, and names a policy's cost in the first lead that favours the policy. */
+function withCosts(leads: readonly Lead[], all: readonly Verdict[]): string[] {
+  return leads.map(({ text, favours, context = '' }, at) => {
+    const isFirst = leads.findIndex((each) => each.favours === favours) === at;
+    return text + (favours !== undefined && isFirst ? costInWaiting(favours, all) : '') + context;
+  });
 }
 
 /**
@@ -48,9 +68,10 @@ export function summarizeVerdicts(verdicts: readonly Verdict[]): ReportSummary {
     ...dailyWaits(mostTellingSetting(mine), mine),
     ...(againstCulling(mine) ?? largestDifference(mine)),
   ];
-  const cost = leading.length === 0 && saved[0] ? costInWaiting(saved[0].policy, mine) : '';
+  const saver = leading.length === 0 ? saved.find(({ high }) => high > 0) : undefined;
+  const cost = saver === undefined ? '' : costInWaiting(saver.policy, mine);
   const findings = [
-    ...leading,
+    ...withCosts(leading, mine),
     ...(others.length === 0 && mine.length === 1 ? [hoursSentence(mine[0]!)] : []),
     ...(saved.length > 0 ? [savedSentence(saved, baseline!) + cost] : []),
     ...(tied.size > 0 ? [`In GPU-hours, ${baseline} ties with ${joined([...tied])}.`] : []),
@@ -64,7 +85,7 @@ export function summarizeVerdicts(verdicts: readonly Verdict[]): ReportSummary {
       "knew each cell's run time or peak memory in advance, which no live system does.",
     ),
   ];
-  return { findings, caveats };
+  return { findings, caveats, setting: leading[0]?.setting };
 }
 
 /** A smaller difference in the minutes waited per user and day does not lead a report. */
@@ -121,7 +142,7 @@ function lostMinutes(each: Verdict): number {
  * Returns a sentence on the minutes lost, if the means differ noticeably. It compares the best
  * policy with the baseline or, if the baseline is best, with the next policy.
  */
-function dailyWaits(verdicts: readonly Verdict[], all: readonly Verdict[]): string[] {
+function dailyWaits(verdicts: readonly Verdict[], all: readonly Verdict[]): Lead[] {
   const [base, next] = verdicts;
   if (base === undefined || next?.setting !== base.setting) return [];
   const worst = (each: Verdict): string =>
@@ -130,7 +151,8 @@ function dailyWaits(verdicts: readonly Verdict[], all: readonly Verdict[]): stri
   const isBestAhead = lostMinutes(base) - lostMinutes(best) >= NOTICED_MINUTES;
   const own = isBestAhead ? best : next;
   if (!(Math.abs(lostMinutes(own) - lostMinutes(base)) >= NOTICED_MINUTES)) return [];
-  const where = base.setting && ` (${base.setting})`;
+  const { setting } = base;
+  const where = setting && ` (${setting})`;
   const [ownMinutes, baseMinutes] = [own, base].map((each) => minutesText(lostMinutes(each)));
   const across = acrossSettings(own, 'dailyLostMinutes', all);
   const tiedWithBest = best.ties?.dailyLostMinutes ?? [];
@@ -141,9 +163,8 @@ function dailyWaits(verdicts: readonly Verdict[], all: readonly Verdict[]): stri
     const rest = isBestInTie
       ? ''
       : bestBeside(verdicts, [own, base], 'dailyLostMinutes', inMinutes);
-    return [
-      `In the time that users lose, ${first.policy} ties with ${joined(rivals)}${where}: over ${base.seeds} seeds, the differences between their means may be chance.${rest}${across}`,
-    ];
+    const text = `In the time that users lose, ${first.policy} ties with ${joined(rivals)}${where}: over ${base.seeds} seeds, the differences between their means may be chance.`;
+    return [{ text, setting, favours: own.policy, context: rest + across }];
   }
   // Cells of one user can wait side by side and for days, so their waits can exceed a day.
   const isSummed = Math.max(lostMinutes(own), lostMinutes(base)) > MINUTES_A_DAY;
@@ -157,9 +178,9 @@ function dailyWaits(verdicts: readonly Verdict[], all: readonly Verdict[]): stri
     own === best && tiedWithBest.length > 0
       ? ` ${own.policy} ties with ${joined(tiedWithBest)}.`
       : bestBeside(verdicts, [own, base], 'dailyLostMinutes', inMinutes);
-  return [
-    `Under ${own.policy}, ${loss}${ownWorst}, against ${baseMinutes}${baseWorst} under ${base.policy}${where}.${isBestAhead ? costInGpuHours(own) : ''}${rest}${across}`,
-  ];
+  const text = `Under ${own.policy}, ${loss}${ownWorst}, against ${baseMinutes}${baseWorst} under ${base.policy}${where}.${isBestAhead ? costInGpuHours(own) : ''}`;
+  const favours = lostMinutes(own) < lostMinutes(base) ? own.policy : undefined;
+  return [{ text, setting, favours, context: rest + across }];
 }
 
 function inMinutes(minutes: number): string {
@@ -182,11 +203,7 @@ function about(policies: ReadonlySet<string>, predicate: string): string[] {
 }
 
 /** The delays that a report's summary may quote, with the percentiles of its table and chart. */
-const TIMES = [
-  ['medianDelayMs', 'half of the cells started within'],
-  ['p99DelayMs', '99 % of the cells started within'],
-  ['meanTctMs', 'a cell was answered on average after'],
-] as const;
+const TIMES = ['medianDelayMs', 'p99DelayMs', 'meanTctMs'] as const;
 
 /**
  * Added to two policies' delays or completion times before their ratio is taken. This keeps a
@@ -195,7 +212,7 @@ const TIMES = [
 const NOTICED_MS = 10_000;
 
 interface Gap {
-  readonly field: (typeof TIMES)[number][0];
+  readonly field: (typeof TIMES)[number];
   /**
    * How much two policies differ in a delay or completion time, as the logarithm of the ratio of
    * their times; negative if the first policy is faster.
@@ -214,13 +231,13 @@ function timeGap(own: Verdict, other: Verdict): Gap | undefined {
   let toBeat = ties(own, other, 'gpuHours')
     ? 0
     : Math.abs(Math.log(own.gpuHours / other.gpuHours)) || 0;
-  for (const [name, words] of TIMES) {
+  for (const name of TIMES) {
     const [a, b] = [own[name] ?? Number.NaN, other[name] ?? Number.NaN];
     const size = Math.log((a + NOTICED_MS) / (b + NOTICED_MS));
     if (!(Math.abs(size) > toBeat) || ties(own, other, name)) continue;
     toBeat = Math.abs(size);
     const time = timeForm([a, b]);
-    largest = { field: name, size, text: `${words} ${time(a)}, against ${time(b)}` };
+    largest = { field: name, size, text: `${TIME_PHRASES[name]} ${time(a)}, against ${time(b)}` };
   }
   return largest;
 }
@@ -230,13 +247,13 @@ function timeGap(own: Verdict, other: Verdict): Gap | undefined {
  * policy's. Returns none if GPU-hours differ by a larger ratio. Any policy may be reported as
  * faster, but only the first one after the baseline, the comparison's subject, as slower.
  */
-function largestDifference(verdicts: readonly Verdict[]): string[] {
+function largestDifference(verdicts: readonly Verdict[]): Lead[] {
   const others = verdicts.filter(({ policy, baseline }) => policy !== baseline);
   const savings = others
     .filter(({ ties: tied, baseline }) => !tied?.gpuHours?.includes(baseline))
     .map(({ savedShare }) => Math.abs(Math.log(1 - savedShare)) || 0);
   let toBeat = Math.max(0, ...savings);
-  let sentences: string[] = [];
+  let leads: Lead[] = [];
   for (const own of others) {
     const { policy, baseline, setting } = own;
     const base = verdicts.find((each) => each.policy === baseline && each.setting === setting);
@@ -247,11 +264,10 @@ function largestDifference(verdicts: readonly Verdict[]): string[] {
     const best = bestBeside(verdicts, [own, base!], gap.field, (ms) => durationLabel(ms / 1000, 3));
     const cost = gap.size < 0 ? costInGpuHours(own) : '';
     const across = acrossSettings(own, gap.field, verdicts);
-    sentences = [
-      `Under ${policy}, ${gap.text} under ${baseline}${setting && ` (${setting})`}.${cost}${best}${across}`,
-    ];
+    const text = `Under ${policy}, ${gap.text} under ${baseline}${setting && ` (${setting})`}.${cost}`;
+    leads = [{ text, setting, favours: gap.size < 0 ? policy : undefined, context: best + across }];
   }
-  return sentences;
+  return leads;
 }
 
 /**
@@ -259,17 +275,18 @@ function largestDifference(verdicts: readonly Verdict[]): string[] {
  * variables; otherwise undefined. Culling is what most platforms do, so the sentences compare it
  * with the first policy that is neither the culling policy nor the baseline.
  */
-function againstCulling(verdicts: readonly Verdict[]): string[] | undefined {
+function againstCulling(verdicts: readonly Verdict[]): Lead[] | undefined {
   const culling = verdicts.find(({ stateLosses = 0 }) => stateLosses > 0);
-  if (culling === undefined || verdicts.some(({ setting }) => setting !== culling.setting))
+  if (culling === undefined || verdicts.some((each) => each.setting !== culling.setting))
     return undefined;
+  const { setting } = culling;
   const losses = Math.max(1, Math.round(culling.stateLosses!));
   const lost = `users lost their variables ${losses === 1 ? 'once' : `${formatThreeDigits(losses)} times`}`;
   const other = verdicts.find(
     ({ policy, baseline }) => ![baseline, culling.policy].includes(policy),
   );
   if (culling.policy === culling.baseline || !other?.isSameWork || !culling.isSameWork)
-    return [...largestDifference(verdicts), `Under ${culling.policy}, ${lost}.`];
+    return [...largestDifference(verdicts), { text: `Under ${culling.policy}, ${lost}.`, setting }];
   const saved = 1 - other.gpuHours / culling.gpuHours;
   const range = { policy: other.policy, low: saved, high: saved };
   const hours = ties(other, culling, 'gpuHours')
@@ -279,7 +296,7 @@ function againstCulling(verdicts: readonly Verdict[]): string[] | undefined {
   const delay = gap ? `; ${gap.text} under ${culling.policy}` : '';
   const form = (gpuHours: number): string => `${formatThreeDigits(gpuHours)} GPU-hours`;
   const best = bestBeside(verdicts, [other, culling], 'gpuHours', form);
-  return [`${other.policy} ${hours}, under which ${lost}${delay}.${best}`];
+  return [{ text: `${other.policy} ${hours}, under which ${lost}${delay}.${best}`, setting }];
 }
 
 type Form = (value: number) => string;

@@ -37,7 +37,9 @@ export function writeExperimentResults(
     remarks,
     tables: rows.every(({ config }) => config.fixed) ? tables.map(withoutSalesRows) : tables,
     figures,
-    runs: groupsShownInFigures(rows).map((group) => `runs/${group.rows[0]!.key}`),
+    runs: groupsShownInFigures(findings.shownRows ?? rows).map(
+      (group) => `runs/${group.rows[0]!.key}`,
+    ),
     settings: [
       ['command', study.command],
       ...study.matrices.map((m): [string, string] => [`experiment ${m.name}`, JSON.stringify(m)]),

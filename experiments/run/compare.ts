@@ -9,7 +9,7 @@ import type { Trace } from '../../traces/native/trace.ts';
 import { refuseUnknownKeys } from '../../util/config/library-call-options.ts';
 import type { PolicyDisplayNames } from '../figures/drawing/series-styles.ts';
 import {
-  clusterLabel,
+  clusterLabelOfConfig,
   type Matrix,
   policyLabel,
   SINGLE_EMPTY_OPTION_SET,
@@ -171,13 +171,12 @@ async function matrixOf({
   reports,
 }: CompareOptions) {
   const spec = 'sessions' in trace ? { atHand: new TraceInMemory(trace) } : trace;
-  const { hosts, gpusPerHost, fixed } = config;
   const labels = await labelsOf(policies);
   const matrix: Matrix = {
     name: 'compare',
     traces: [{ label: nameOf(spec), spec }],
     policies: policies.map((policy, at) => ({ label: labels[at]!, policy, config: {} })),
-    clusters: [{ label: clusterLabel({ hosts, gpusPerHost, fixed }), config }],
+    clusters: [{ label: clusterLabelOfConfig(config), config }],
     options: SINGLE_EMPTY_OPTION_SET,
     seeds: seedList(seeds, config.seed ?? 1),
     resample: resample ?? false,
@@ -194,18 +193,22 @@ function nameOf(spec: TraceSpec): string {
 }
 
 /**
- * The policies' names in tables and warnings. A policy file is labelled with its file name, or with
- * its declared `name` if another policy has the same label.
+ * The policies' names in tables and warnings. A policy file is labelled with its declared `name`,
+ * as its run folders are, or with its file name if another policy has the same `name`.
  */
-function labelsOf(policies: CompareOptions['policies']): Promise<string[]> {
-  const usual = policies.map((each) => (typeof each === 'string' ? policyLabel(each) : each.name));
-  return Promise.all(
-    policies.map(async (each, at) => {
-      const label = usual[at]!;
-      const isShared = usual.indexOf(label) !== usual.lastIndexOf(label);
-      return isShared && typeof each === 'string' ? (await resolvePolicy(each)).policy.name : label;
+async function labelsOf(policies: CompareOptions['policies']): Promise<string[]> {
+  const names = await Promise.all(
+    policies.map(async (each) => {
+      if (typeof each !== 'string') return each.name;
+      const { file, policy } = await resolvePolicy(each);
+      return file === undefined ? each : policy.name;
     }),
   );
+  return policies.map((each, at) => {
+    const name = names[at]!;
+    const isShared = names.indexOf(name) !== names.lastIndexOf(name);
+    return isShared && typeof each === 'string' ? policyLabel(each) : name;
+  });
 }
 
 function checkPolicies(labels: readonly string[]): void {

@@ -1,4 +1,8 @@
-import { type FinishedExecution, taskCompletionMs } from '../../core/record/cells-csv-row.ts';
+import {
+  type FinishedExecution,
+  gotGpusImmediately,
+  taskCompletionMs,
+} from '../../core/record/cells-csv-row.ts';
 import { CELL_STEPS, startDelayMs } from '../../core/state/execution.ts';
 import { quantileSorted } from '../../traces/native/quantiles.ts';
 import { growableFloat64 } from '../../util/growable-array.ts';
@@ -36,7 +40,7 @@ export class CellStatistics {
     const delay = startDelayMs(execution);
     const tct = taskCompletionMs(execution);
     this.completed++;
-    if (execution.immediate) this.immediate++;
+    if (gotGpusImmediately(execution, delay)) this.immediate++;
     if (!first) {
       this.repeated++;
       if (execution.reused) this.reused++;

@@ -1,4 +1,4 @@
-import { readFileSync } from 'node:fs';
+import { appendFileSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
@@ -54,8 +54,34 @@ test('plan sizes each partition, after comparing its simulated waits with the lo
   const { pools } = JSON.parse(readFileSync(join(out, 'plan.json'), 'utf8'));
   const hourMs = 3_600_000;
   const waits = { meanMs: hourMs / 2, medianMs: hourMs / 2, p95Ms: hourMs, maxMs: hourMs };
-  assert.equal(pools[0].waits, { jobs: 12, recorded: waits, simulated: waits, verdict: 'close' });
+  assert.equal(pools[0].waits, {
+    jobs: 12,
+    recorded: waits,
+    simulated: waits,
+    userDays: 12,
+    verdict: 'close',
+  });
   await refuses([...words, '--hosts', '4'], /hosts is 4, but .* have 6 servers/);
+});
+
+test('a plan for batch jobs sizes only queues, adds up the partitions and words its warnings', async () => {
+  const words = partitionedLog('batch.txt', [0, 0, 1, 1, 0, 0]).slice(0, -2);
+  const text = await works([...words, '--partitions']);
+  assert.match(
+    text,
+    /^For all partitions together: .*batch-easy\) needs 5 servers, and you have 5\./m,
+  );
+  assert.match(text, /^partition train, in the log .* 30$/m);
+  assert.match(text, /^On today's 2 servers, a user waits 3\d minutes a day/m);
+  assert.not.match(text, /NotebookOS|idle notebooks|variables|times-assumed/);
+});
+
+test('a slow alternative does not loosen the target, and warnings have no codes or directories', async () => {
+  const words = partitionedLog('slow.txt', [0, 0, 1, 1, 0, 0]).slice(0, -1);
+  appendFileSync(words[2]!, '\n99|u0|dev|2026-03-01T10:00:00|Unknown|Unknown|Unknown|02:00:00|');
+  const { target, warnings } = JSON.parse(await works([...words, 'auto,batch-easy', '--json']));
+  assert.is(target.text, 'delay.p99<30s');
+  assert.match(warnings.join('\n'), /^jobs that never started .*first: slow\.txt:20/m);
 });
 
 test('partitions with common servers are sized together, in their present mix', async () => {
@@ -78,7 +104,7 @@ test('partitions with common servers are sized together, in their present mix', 
 test("plan says in which direction the simulated waits miss the log's", async () => {
   const waited = partitionedLog('waited.txt', [0, 0, 1, 1, 0, 0]);
   assert.match(
-    await works([...waited, '--hosts', '6']),
+    await works(waited),
     /^On your 6 servers, 18 jobs waited 20 min .* and 0 s when .* too few servers.*\n.*Add --partitions/,
   );
   const atOnce = partitionedLog('at-once.txt', [0, 0, 0, 0, 0, 0]);

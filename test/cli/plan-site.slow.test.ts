@@ -228,11 +228,11 @@ test('plan counts the servers of a job on several nodes, under policies that spr
   ]) {
     const { policies, warnings } = await planJobs(words, flags);
     assert.equal(new Set(policies.map(({ hosts }) => hosts)), new Set([10]), flags);
-    assert.is(
-      /shared, .* cannot run this work/.test(warnings.join()),
-      !flags.includes('--policies'),
-    );
+    assert.not.match(warnings.join(), 'cannot run this work');
   }
+  // Sessions that are idle for a while may be notebooks, so the plan tries their policies too.
+  const { warnings } = await planJobs(words, '--hosts 12 --start-pad 1h');
+  assert.match(warnings.join(), /shared, .* cannot run this work/);
   await refuses(['plan', ...words, '--hosts', '12', '--policies', 'auto'], /^trace-oversize/);
   const dropped = '--hosts 12 --policies auto --oversize drop'.split(' ');
   assert.match(await works(['plan', ...words, ...dropped]), /^This plan leaves out 40.* needs 6 /m);

@@ -1,13 +1,14 @@
-import { readFileSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parse } from 'csv-parse/sync';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { parseExperiment } from '../../experiments/matrix/matrix.ts';
+import { clusterLabelOfConfig, parseExperiment } from '../../experiments/matrix/matrix.ts';
 import { buildTrace } from '../../experiments/matrix/trace-source.ts';
 import { studyOf } from '../../experiments/report/study.ts';
 import { runExperiment } from '../../experiments/run/runner.ts';
 import { loadTrace } from '../../traces/formats/load.ts';
+import { parseConfig } from '../../util/config/config.ts';
 import { rowsOf } from '../traces/rows.ts';
 import { put, refuses, scratchFolder } from '../traces/scratch.ts';
 
@@ -80,6 +81,39 @@ test('an experiment with a list of arrival rates tabulates and draws the waits o
     readFileSync(join(out, 'figures', 'load.svg'), 'utf8'),
     /minutes at the right end: batch-fcfs 45/,
   );
+});
+
+test('the figures of a load experiment show the rate of its headline, and no empty panels', async () => {
+  const out = join(folder, 'headline');
+  const value = {
+    name: 'headline',
+    traces: [{ path, import: { columns }, arrivalRate: [1, 4] }],
+    policies: ['batch-fcfs', 'batch-easy'].map((policy, at) => ({
+      policy,
+      label: policy,
+      hosts: 1 + at,
+    })),
+    clusters: [{ gpusPerHost: 1, fixed: true }],
+    seeds: 2,
+  };
+  await runExperiment(studyOf(parseExperiment(value, 'load.json', folder), 'load.json'), {
+    out,
+    jobs: 0,
+  });
+  const figure = (name: string): string => readFileSync(join(out, 'figures', name), 'utf8');
+  assert.match(figure('overview.svg'), 'Only arrival rate 4');
+  assert.not.match(readdirSync(join(out, 'figures')).join(), /subscription|settings-4/);
+  // At the rate 1 both policies wait alike, so their dots would hide each other if not shifted.
+  const shifts = figure('load.svg').match(/translate\([-\d.]+(?=[^>]*><circle)/g);
+  assert.is(new Set(shifts).size, 2);
+});
+
+test("a cluster's label counts the GPUs of its host types", () => {
+  const labelOf = (...gpus: number[]): string => {
+    const hostTypes = gpus.map((each, at) => ({ name: `t${at}`, gpus: each, maxHosts: 4 }));
+    return clusterLabelOfConfig(parseConfig({ hosts: 6, fixed: true, hostTypes }, 'test'));
+  };
+  assert.equal([labelOf(4, 4), labelOf(8, 2)], ['6x4 fixed', '4x8+2x2 fixed']);
 });
 
 test.run();

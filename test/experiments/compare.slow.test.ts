@@ -272,15 +272,22 @@ test('compare refuses empty, repeated or unknown policies and invalid seeds', as
   );
 });
 
-test('tables and warnings use the file name of a policy, or its `name` after a clash', async () => {
-  const file = join(SCRATCH, 'reservation.ts');
+test('tables and warnings use the `name` of a policy, or its file name after a clash', async () => {
+  const [file, copy] = ['reservation.ts', 'copy.ts'].map((name) => join(SCRATCH, name)) as [
+    string,
+    string,
+  ];
   const mine = { ...POLICIES['reservation'], name: 'mine' };
-  writeFileSync(file, `export default ${JSON.stringify(mine)};`);
+  for (const path of [file, copy]) writeFileSync(path, `export default ${JSON.stringify(mine)};`);
   for (const [given, labels] of [
-    [[file], ['reservation']],
+    [[file], ['mine']],
     [
       ['reservation', file],
       ['reservation', 'mine'],
+    ],
+    [
+      [file, copy],
+      ['reservation', 'copy'],
     ],
   ] as const) {
     const { runs, warnings } = await compare({

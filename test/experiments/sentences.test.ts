@@ -58,6 +58,33 @@ test('a headline counts all loads, and names the GPU-hours that a faster start h
   );
 });
 
+test('a headline names a longer tail beside a faster start, unless it may be chance', () => {
+  const summaryWith = (ties: NonNullable<Verdict['ties']>) =>
+    summarizeVerdicts(
+      [1, 2].flatMap((rate) => {
+        const same = { setting: `rate ${rate}`, seeds: 3 };
+        return [
+          { ...BASE, ...same, medianDelayMs: rate * 600_000, p99DelayMs: 4_800_000, p99TctMs: 6e6 },
+          {
+            ...verdict('a', 0, 60_000),
+            ...same,
+            p99DelayMs: rate * 5_400_000,
+            p99TctMs: 6.6e6,
+            ties,
+          },
+        ];
+      }),
+    );
+  assert.is(summaryWith({}).setting, 'rate 2');
+  assert.match(
+    summaryWith({}).findings[0]!,
+    /^Under a, half .* But under a, 99 % of the cells started within 3 h, against 1.3 h \(rate 2; longer in 2 of 2 settings\)/,
+  );
+  const tied = ['reservation'];
+  assert.match(summaryWith({ p99DelayMs: tied }).findings[0]!, 'cells were answered within 1.8 h');
+  assert.not.match(summaryWith({ p99DelayMs: tied, p99TctMs: tied }).findings[0]!, 'But');
+});
+
 test('a headline on saved GPU-hours names the longer waits', () => {
   const slower = { ...verdict('a', 0.9, 100), gpuHours: 123, p99DelayMs: 40_000 };
   assert.match(

@@ -108,4 +108,9 @@ test('a built-in policy has the same style in every report', () => {
   assert.equal(seriesStylesOf(['mine', 'lcp']).get('lcp'), seriesStylesOf(SHIPPED).get('lcp'));
 });
 
+test("adding batch-easy to a comparison of queues leaves the style of the user's policy", () => {
+  const styleAmong = (...others: string[]) => seriesStylesOf([...others, 'mine']).get('mine');
+  assert.equal(styleAmong('batch-fcfs', 'batch-easy'), styleAmong('batch-fcfs'));
+});
+
 test.run();

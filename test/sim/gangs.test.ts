@@ -129,7 +129,12 @@ test('a job too large for a host under notebookos, or for the cluster, is refuse
     simulateToFolder({ trace, policy, config: buildRunConfig(policy, CLUSTER, options) });
   const { hint } = await refuses(() => under(notebookosPolicy), 'trace-oversize', /2 such cells/);
   assert.match(hint, 'A kernel stays on one host');
-  await refuses(() => under(batchFcfsPolicy), 'trace-oversize', /"huge" needs 24 GPUs/);
+  const tooFew = await refuses(
+    () => under(batchFcfsPolicy),
+    'trace-oversize',
+    /"huge" needs 24 GPUs; the largest host has \d GPUs$/,
+  );
+  assert.match(tooFew.hint, /^This policy can spread .* raise --hosts/);
   const { summary, notes } = await under(batchFcfsPolicy, { oversize: 'spread' });
   assert.equal([summary['completed'], notes[0]!.share, notes.at(-1)!.code], [1, 0.75, 'spread']);
 });

@@ -20,6 +20,7 @@ test('without latencies every cell starts when it is submitted, under every poli
     const { summary } = await simulateToFolder({ trace, policy, config });
     assert.is(summary['completed'], trace.cells.count, policy.name);
     assert.is(summary['delay_mean_ms'], 0, policy.name);
+    assert.is(summary['immediate_share'], 1, policy.name);
     assert.is(summary['slowdown_p99'], 1, policy.name);
     assert.is(summary['makespan_ms'], makespanOf(trace), policy.name);
   }

@@ -77,6 +77,16 @@ test("Slurm's text, JSON and database give the same partitions, nodes, limits an
   assert.equal(await factsOf(file(table), { ...AS_SLURM, gpuTres: '1001' }), FACTS);
 });
 
+test('an export without AllocTRES is refused with the advice to export it, also with --columns', async () => {
+  const path = file(SACCT.replace(/\|[^|\n]*$/gm, ''));
+  const columns = 'submit=Submit,start=Start,end=End';
+  for (const { hint } of [
+    await refuses(() => loadTrace(path), 'format-unknown', /how many GPUs/),
+    await refuses(() => loadTrace(path, { columns }), 'usage', /no column of GPUs/),
+  ])
+    assert.match(hint, /^Export AllocTRES/);
+});
+
 test('partitions and limits take effect only with their flags, which need their columns', async () => {
   const path = file(SACCT);
   assert.equal(await factsOf(path, {}), [undefined, FACTS[1], undefined, FACTS[3]]);

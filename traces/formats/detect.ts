@@ -4,7 +4,12 @@ import { NbosError } from '../../core/errors.ts';
 import { pathKindOf } from '../../util/files/input.ts';
 import { TRACE_FORMATS, type TraceFormat } from './import-options.ts';
 import { IMPORTERS } from './index.ts';
-import { looksLikeDataRow, suggestColumnsFlag } from './jobs/guess-columns.ts';
+import {
+  EXPORT_GPUS_HINT,
+  isSacctWithoutGpus,
+  looksLikeDataRow,
+  suggestColumnsFlag,
+} from './jobs/guess-columns.ts';
 import { readFileHead, widestHeader } from './jobs/headers.ts';
 import { findNotebooks, isNotebookName } from './notebooks/folder.ts';
 
@@ -33,6 +38,12 @@ export async function detectFormat(path: string, jsonList = ''): Promise<TraceFo
     throw new NbosError('trace-empty', `${path} is empty`, 'Get the file again.');
   const found = importers.find(({ recognizes }) => recognizes?.(head));
   if (found !== undefined) return found.format;
+  if (isSacctWithoutGpus(header))
+    throw new NbosError(
+      'format-unknown',
+      `${path}: this export of Slurm does not say how many GPUs its jobs had`,
+      EXPORT_GPUS_HINT,
+    );
   const names = header.names.join(', ');
   const shown = names.length > LONGEST_SHOWN ? `${names.slice(0, LONGEST_SHOWN)}…` : names;
   if (looksLikeDataRow(header))

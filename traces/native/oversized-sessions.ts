@@ -25,9 +25,10 @@ export interface HostRequest {
 
 /**
  * Whether a job can run over several hosts. With 'too-few-hosts' it must keep its number of hosts,
- * and so cannot run even if one host is large enough.
+ * and so cannot run even if one host is large enough. With 'cluster-too-small' the policy could
+ * spread it, but all hosts together are not enough.
  */
-export type Spreading = 'possible' | 'impossible' | 'too-few-hosts';
+export type Spreading = 'possible' | 'impossible' | 'too-few-hosts' | 'cluster-too-small';
 
 /** A request that the hosts cannot serve. */
 interface Misfit extends HostRequest {
@@ -149,7 +150,10 @@ function describe(v: Shape): string {
 
 const SPREADING =
   'A kernel stays on one host. Policies with a container for each cell, such as batch-fcfs, ' +
-  'spread a job over several if --hosts are enough. ';
+  'spread a job over several if --hosts are enough. Use';
+const CLUSTER_TOO_SMALL =
+  'This policy can spread a job over several hosts, but there are too few: raise --hosts or the ' +
+  'maxHosts of hostTypes. Otherwise, use';
 
 /** The share of the trace's GPU-hours that these cells have. */
 function shareText(trace: Trace, found: readonly FoundMisfit[]): string {
@@ -175,10 +179,14 @@ function refusal(trace: Trace, found: readonly FoundMisfit[]): NbosError {
   const { need, partition, hostCount, spreading } = misfit;
   const { sessions } = trace;
   const name = `session "${sessions.ids[session]!}"`;
+  // Cores and memory are often assumed in proportion to GPUs, so omit them if GPUs are what lacks.
+  const lacksGpus = need.gpuMillis > misfit.largest!.gpuMillis;
+  const size = (shape: Shape): string =>
+    lacksGpus ? pluralize(shape.gpuMillis / MILLIS, 'GPU') : describe(shape);
   const place =
     cell === undefined
-      ? `${name} claims ${describe(need)}`
-      : `cell ${cell - sessions.firstCell[session]!} of ${name} needs ${describe(need)}`;
+      ? `${name} claims ${size(need)}`
+      : `cell ${cell - sessions.firstCell[session]!} of ${name} needs ${size(need)}`;
   const others =
     cell !== undefined && found.length > 1
       ? ` (${found.length} such cells, ${shareText(trace, found)})`
@@ -190,11 +198,11 @@ function refusal(trace: Trace, found: readonly FoundMisfit[]): NbosError {
       `${trace.name}: ${place} on ${hostCount} hosts; too few hosts${ofPartition} are large enough for a part of it${others}`,
       'Raise --hosts or the maxHosts of hostTypes, or add --oversize drop or --oversize clip.',
     );
-  const hasMoreGpus = cell !== undefined && need.gpuMillis > misfit.largest!.gpuMillis;
+  const why = spreading === 'cluster-too-small' ? CLUSTER_TOO_SMALL : SPREADING;
   return new NbosError(
     'trace-oversize',
-    `${trace.name}: ${place}; the largest host${ofPartition} has ${describe(misfit.largest!)}${others}`,
-    `${hasMoreGpus ? SPREADING : ''}Use larger hosts, --oversize drop or --oversize clip.`,
+    `${trace.name}: ${place}; the largest host${ofPartition} has ${size(misfit.largest!)}${others}`,
+    `${cell !== undefined && lacksGpus ? why : 'Use'} larger hosts, --oversize drop or --oversize clip.`,
   );
 }
 

@@ -16,6 +16,9 @@ export interface Series {
   }[];
 }
 
+const MAX_SHIFT_STEP_PX = 7;
+const MAX_SHIFT_SPAN_PX = 16;
+
 export interface LineChartLayout {
   readonly title: string;
   /** text drawn above the chart, to tell the panels of one figure apart */
@@ -53,7 +56,9 @@ export function drawLineChart(layout: LineChartLayout): string {
           marks: [
             ...gridLines('y'),
             Plot.ruleY([0]),
-            ...series.flatMap((each) => marksOf(each, layout.curve)),
+            ...series.flatMap((each, at) =>
+              marksOf(each, layout.curve, shiftPx(at, series.length)),
+            ),
           ],
         },
       },
@@ -61,13 +66,23 @@ export function drawLineChart(layout: LineChartLayout): string {
   });
 }
 
+/** How far a series of measured points is moved sideways, so that equal series hide no other. */
+function shiftPx(index: number, count: number): number {
+  const stepPx = Math.min(MAX_SHIFT_STEP_PX, MAX_SHIFT_SPAN_PX / Math.max(1, count - 1));
+  return stepPx * (index - (count - 1) / 2);
+}
+
 function marksOf(
   { style, points, measured }: Series,
   curve: LineChartLayout['curve'],
+  dx: number,
 ): Plot.Markish[] {
-  const line = seriesLine(points, style, curve);
-  if (measured === undefined) return [line];
-  const band = { x: 'x', y1: 'low', y2: 'high', fill: style.color, fillOpacity: 0.15 };
-  const dots = { x: 'x', y: 'y', fill: style.color, r: 3.5 };
-  return [Plot.areaY([...measured], band), line, Plot.dot([...points], dots)];
+  if (measured === undefined) return [seriesLine(points, style, curve)];
+  const bars = { x: 'x', y1: 'low', y2: 'high', stroke: style.color, strokeWidth: 1.3, dx };
+  const dots = { x: 'x', y: 'y', fill: style.color, r: 3.5, dx };
+  return [
+    Plot.ruleX([...measured], bars),
+    seriesLine(points, style, curve, dx),
+    Plot.dot([...points], dots),
+  ];
 }

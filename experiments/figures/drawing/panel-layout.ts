@@ -239,8 +239,10 @@ export function seriesLine(
   points: readonly Point[],
   style: SeriesStyle,
   curve: 'linear' | 'step-after' = 'linear',
+  dx = 0,
 ): Plot.Markish {
   return Plot.line(points as Point[], {
+    dx,
     x: 'x',
     y: 'y',
     stroke: style.color,

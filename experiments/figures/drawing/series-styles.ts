@@ -28,6 +28,14 @@ const BUILT_IN: Readonly<Record<string, SeriesStyle>> = {
   culling: { color: '#b68f06', dash: '4 2 1 2' },
 };
 
+/**
+ * Built-in policies that borrow the colour of a policy with which they are seldom compared. They
+ * thus take none of the colours that a user's policies get first.
+ */
+const BORROWED: Readonly<Record<string, SeriesStyle>> = {
+  'batch-easy': { color: BUILT_IN['lcp']!.color, dash: '6 4' },
+};
+
 const ALL: readonly SeriesStyle[] = [
   { color: '#6b3bc3', dash: '12 3 2 3 2 3' },
   { color: '#571009', dash: '7 2' },
@@ -36,12 +44,18 @@ const ALL: readonly SeriesStyle[] = [
 
 /**
  * Assigns a colour and dash pattern to each series name. The policies in BUILT_IN always get the
- * same style; other names take the unused styles in order. Call it once with all names of a report.
+ * same style, and those in BORROWED do if its colour is free. Other names take the unused styles in
+ * order. Call it once with all names of a report.
  */
 export function seriesStylesOf(names: readonly string[]): SeriesStyles {
   const styles = new Map<string, SeriesStyle>();
   for (const name of names) if (Object.hasOwn(BUILT_IN, name)) styles.set(name, BUILT_IN[name]!);
   const taken = new Set([...styles.values()].map(({ color }) => color));
+  for (const [name, style] of Object.entries(BORROWED)) {
+    if (!names.includes(name) || taken.has(style.color)) continue;
+    styles.set(name, style);
+    taken.add(style.color);
+  }
   const left = ALL.filter(({ color }) => !taken.has(color));
   let given = 0;
   for (const name of names) {

@@ -61,6 +61,15 @@ export function guessColumns(
   return guessed;
 }
 
+/** Whether a header is that of Slurm's sacct, exported without any column that counts GPUs. */
+export function isSacctWithoutGpus(header: Header): boolean {
+  const has = (pattern: RegExp): boolean => header.names.some((name) => pattern.test(name));
+  const isSacct = has(/^JobID(Raw)?$/) && has(/^(Submit|Eligible|Start|Elapsed(Raw)?)$/);
+  return isSacct && !has(/TRES$|GRES$/) && guessColumns(header).gpus === undefined;
+}
+
+export const EXPORT_GPUS_HINT = 'Export AllocTRES from Slurm: add it to the --format of sacct.';
+
 function isDate(text: string): boolean {
   return parseInstant(text) >= 0 || ambiguousDateParts(text) !== undefined;
 }

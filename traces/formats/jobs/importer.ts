@@ -10,7 +10,7 @@ import {
   SESSION_RULE_DESCRIPTIONS,
   type SessionGroupingRule,
 } from './group-into-sessions.ts';
-import { guessColumns } from './guess-columns.ts';
+import { EXPORT_GPUS_HINT, guessColumns, isSacctWithoutGpus } from './guess-columns.ts';
 import {
   findHeaderForFormat,
   findHeaderWithColumns,
@@ -86,8 +86,14 @@ export const columnsImporter: Importer<'columns'> = {
   },
 };
 
-/** Without gpus= each job gets one GPU, which is wrong if the table has a column for them. */
+/** Without gpus= each job gets one GPU, which is wrong for a table that counts them, or Slurm's log. */
 function refuseUnusedGpuColumn(header: Header, given: ColumnMapping, where: string): void {
+  if (isSacctWithoutGpus(header))
+    throw new NbosError(
+      'usage',
+      `--columns: gpus is not given, and ${where} has no column of GPUs`,
+      `${EXPORT_GPUS_HINT} Or add gpus=1 to --columns for one GPU each.`,
+    );
   const used = Object.values(findColumns(given, header.names)).flat();
   const names = header.names.filter((name) => !used.some(({ column }) => column === name));
   const column = guessColumns({ ...header, names }).gpus;
