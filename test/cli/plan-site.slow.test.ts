@@ -231,7 +231,7 @@ test('plan counts the servers of a job on several nodes, under policies that spr
     assert.not.match(warnings.join(), 'cannot run this work');
   }
   // Sessions that are idle for a while may be notebooks, so the plan tries their policies too.
-  const { warnings } = await planJobs(words, '--hosts 12 --start-pad 1h');
+  const { warnings } = await planJobs(words, '--hosts 12 --sessions gaps --start-pad 1h');
   assert.match(warnings.join(), /shared, .* cannot run this work/);
   await refuses(['plan', ...words, '--hosts', '12', '--policies', 'auto'], /^trace-oversize/);
   const dropped = '--hosts 12 --policies auto --oversize drop'.split(' ');
