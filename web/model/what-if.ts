@@ -88,7 +88,8 @@ async function simulated(
   signal: AbortSignal | undefined,
 ): Promise<WhatIfSimulationResult | string> {
   const policy = knownPolicies.get(name);
-  if (policy === undefined) return `This page does not have the policy ${name}.`;
+  if (policy === undefined)
+    return `This page does not have the policy ${name}.${note ? ` Note: ${note}.` : ''}`;
   const chart = new ChartOutput();
   const pause = (): Promise<void> => new Promise((resolve) => setTimeout(resolve));
   try {
