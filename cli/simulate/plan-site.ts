@@ -34,6 +34,7 @@ import {
 } from '../../experiments/capacity/site-plan.ts';
 import { smallWorkloadWarning } from '../../experiments/capacity/small-workload-warning.ts';
 import { defaultWorkerCount } from '../../experiments/run/heap-limits.ts';
+import { ZERO_OVERHEAD_OPTIONS } from '../../sim/chance/zero-overhead.ts';
 import { listedHostCount } from '../../sim/partition-sizes.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
 import { minutesText } from '../../sim/record/measures.ts';
@@ -137,17 +138,15 @@ async function planServers(
   const { trace, site, chosen, known } = loaded;
   const named = getString(given, 'policies');
   const owned = demandHosts(known);
-  const config = { ...SCENARIOS.fixed, ...known };
   const isJobLog = jobNames(trace) !== undefined;
   const forNotebooks = isJobLog ? `${POLICIES},${JOB_POLICIES}` : POLICIES;
   const names = parseCommaList('policies', named ?? (isBatch ? JOB_POLICIES : forNotebooks));
-  const clusters: FixedCluster[] = [];
-  for (const name of names)
-    clusters.push({
-      policy: (await resolvePolicy(name, { fixed: true })).policy,
-      config,
-      hosts: owned,
-    });
+  const resolved = await Promise.all(names.map((name) => resolvePolicy(name, { fixed: true })));
+  const hasKernels = resolved.some(({ policy }) => policy.container === 'session');
+  // A batch job's logged run time already includes its start and the loading of its model.
+  const startsAtOnce = isBatch && !hasKernels;
+  const config = { ...SCENARIOS.fixed, ...(startsAtOnce && ZERO_OVERHEAD_OPTIONS), ...known };
+  const clusters = resolved.map(({ policy }): FixedCluster => ({ policy, config, hosts: owned }));
   const servers = serversOf(fixedConfig(clusters[0]!));
   const otherWork = otherWorkOf(loaded, servers);
   const [hosts, seeds] = [servers.length - (otherWork?.servers ?? 0), getNumber(given, 'seeds')!];
@@ -156,9 +155,8 @@ async function planServers(
   const main = fits.findIndex((fit) => !isTraceOversizeError(fit));
   if (refusal !== undefined && (named !== undefined || main === -1)) throw refusal;
   const policies = names.filter((_, at) => !isTraceOversizeError(fits[at]));
-  const hasKernels = clusters.some(({ policy }) => policy.container === 'session');
   const usual = fixedConfig(clusters[main]!);
-  const question = { trace, policies, hosts, config, target, seeds };
+  const question = { trace, policies, hosts, config, target, seeds, startsAtOnce };
   const search = (): Promise<SitePlan> => {
     const bar = startProgressBar('planning', {
       unit: 'searches',
@@ -219,7 +217,7 @@ async function planServers(
     assumptions: [
       ...assumptionsOf(question, usual, { chosen, site, isBatch, hasKernels }),
       ...new Set(assumed.map(({ message }) => `${message[0]!.toUpperCase()}${message.slice(1)}.`)),
-      ...(waits === undefined ? [] : [COMPARISON_TEXT]),
+      ...(waits === undefined || startsAtOnce ? [] : [COMPARISON_TEXT]),
       ...loaded.leftOut,
     ],
     warnings: [
@@ -227,7 +225,9 @@ async function planServers(
       ...new Set(doubtful.map(noteText)),
       ...(loosened === undefined ? [] : [loosened.warning]),
       ...(isJobLog && waits === undefined ? [NO_WAITS_WARNING] : []),
-      ...[tooSmall, ...doubtsOf(trace, chosen, site, hasKernels)].filter(Boolean),
+      ...[tooSmall, ...(startsAtOnce ? [] : doubtsOf(trace, chosen, site, hasKernels))].filter(
+        Boolean,
+      ),
     ],
     mainWarnings: [...new Set(changedWork), tooSmall].filter(Boolean),
   };
@@ -374,7 +374,7 @@ function gpuHoursOf(
 }
 
 function assumptionsOf(
-  { target, seeds, trace }: SitePlanRequest,
+  { target, seeds, trace, startsAtOnce }: SitePlanRequest,
   config: Config,
   {
     chosen,
@@ -409,7 +409,9 @@ function assumptionsOf(
     `The target: ${goal} (--target), in each of ${pluralize(seeds, 'simulation')}. ${LOCKOUT_RULE_TEXT} The tables show the worst values.`,
     `You have ${serversByGpuCountText(servers)}, ${origin}.${mixed}${cores} No server is set aside for failures.${floor}`,
     `The record is taken to be typical: ${work}.${sampling || ''}`,
-    `Models take ${modelSizeText(trace, config, site)}. Storage reads ${config.storeReadMbPerS} MB/s and writes ${config.storeWriteMbPerS} MB/s. The times to free a GPU are estimates.`,
+    startsAtOnce
+      ? 'A job starts as soon as it has its GPUs, because its logged run time includes its start.'
+      : `Models take ${modelSizeText(trace, config, site)}. Storage reads ${config.storeReadMbPerS} MB/s and writes ${config.storeWriteMbPerS} MB/s. The times to free a GPU are estimates.`,
     ...(hasKernels ? ofKernels : []),
     'Further users work like the recorded ones, on the same days and up to two hours earlier or later (less, if the record is shorter than a day). They may add two hours a week to the wait of the worst-off user.',
   ];

@@ -134,7 +134,7 @@ function answerOf(report: SiteCapacityReport): string[] {
   const today = main.todayDailyWaitMinutes ?? undefined;
   if (today !== undefined && main.hosts !== hosts)
     sentences.push(
-      `On today's ${pluralize(hosts, 'server')}, a user waits ${minutesText(today)} minutes a day under the policy ${main.name}, including the time to start containers and load models.`,
+      `On today's ${pluralize(hosts, 'server')}, a user waits ${minutesText(today)} minutes a day under the policy ${main.name}.`,
     );
   if (report.isLowerBound) sentences.push(LOWER_BOUND);
   if (main.moreUsers !== null)

@@ -32,6 +32,8 @@ const EXTRA_HOURS_PER_MS = 2 / (7 * DAY_MS);
 
 /** The input of `planSite`: a site's workload, its current servers and the service-level target. */
 export interface SitePlanRequest {
+  /** true if starting work takes no time, so that the sizes of models and storage do not matter */
+  readonly startsAtOnce?: boolean;
   readonly trace: Trace;
   /** names or files; the first is the one to plan for, and the others are shown as alternatives */
   readonly policies: readonly string[];
@@ -139,7 +141,7 @@ export async function planSite(
     fixedConfig({ ...asked, policy }),
     users,
     policy.container === 'session',
-  ).filter(({ moreUsers }) => !isApart || moreUsers === undefined);
+  ).filter(({ moreUsers }) => (moreUsers === undefined ? !question.startsAtOnce : !isApart));
   const searches = [
     ...policies.map((each, at) => ({ ...asked, policy: each, isMain: at === 0 })),
     ...variations.map((variation) => ({ ...asked, policy: policies[0]!, variation })),

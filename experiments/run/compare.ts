@@ -193,22 +193,18 @@ function nameOf(spec: TraceSpec): string {
 }
 
 /**
- * The policies' names in tables and warnings. A policy file is labelled with its declared `name`,
- * as its run folders are, or with its file name if another policy has the same `name`.
+ * The policies' names in tables and warnings. A policy file is labelled with its file name, or with
+ * its declared `name` if another policy has the same label.
  */
-async function labelsOf(policies: CompareOptions['policies']): Promise<string[]> {
-  const names = await Promise.all(
-    policies.map(async (each) => {
-      if (typeof each !== 'string') return each.name;
-      const { file, policy } = await resolvePolicy(each);
-      return file === undefined ? each : policy.name;
+function labelsOf(policies: CompareOptions['policies']): Promise<string[]> {
+  const usual = policies.map((each) => (typeof each === 'string' ? policyLabel(each) : each.name));
+  return Promise.all(
+    policies.map(async (each, at) => {
+      const label = usual[at]!;
+      const isShared = usual.indexOf(label) !== usual.lastIndexOf(label);
+      return isShared && typeof each === 'string' ? (await resolvePolicy(each)).policy.name : label;
     }),
   );
-  return policies.map((each, at) => {
-    const name = names[at]!;
-    const isShared = names.indexOf(name) !== names.lastIndexOf(name);
-    return isShared && typeof each === 'string' ? policyLabel(each) : name;
-  });
 }
 
 function checkPolicies(labels: readonly string[]): void {

@@ -9,6 +9,9 @@ import { commandCost, inScratch } from './processes.ts';
 const LECTURE = 'trace synthesize --profile class-lesson --users 300 --hours 24 --seed 11';
 const PHILLY_JOBS = 3_000;
 const OPENB_PODS = 800;
+/** By default, a plan for batch jobs leaves out the policies that cost most to simulate. */
+const ALL_PLANNED =
+  'auto,culling,culling-saved,reservation,notebookos,plain-sharing,batch-easy,batch-fcfs';
 const HALF_A_DAY_S = 43_200;
 
 /** CPU seconds of `nbos simulate` on fixed hosts. */
@@ -35,7 +38,9 @@ function plan(folder: string): BenchResult {
   const log = join(folder, 'jobs.csv');
   const jobs = drawJobs(96, 6_300, [1, 1, 2, 4]).map((job) => ({ ...job, runS: HALF_A_DAY_S }));
   writeFileSync(log, csvOfJobs(jobs));
-  const flags = '--time-unit s --hosts 2 --gpus-per-host 8 --quiet'.split(' ');
+  const flags = `--time-unit s --hosts 2 --gpus-per-host 8 --quiet --policies ${ALL_PLANNED}`.split(
+    ' ',
+  );
   // On one core the plan starts no worker processes, whose CPU time would not be counted.
   const launcher = ['taskset', '-c', '0'];
   const { cpuSeconds: value } = commandCost(['plan', '--trace', log, ...flags], { launcher });

@@ -272,22 +272,15 @@ test('compare refuses empty, repeated or unknown policies and invalid seeds', as
   );
 });
 
-test('tables and warnings use the `name` of a policy, or its file name after a clash', async () => {
-  const [file, copy] = ['reservation.ts', 'copy.ts'].map((name) => join(SCRATCH, name)) as [
-    string,
-    string,
-  ];
+test('tables and warnings use the file name of a policy, or its `name` after a clash', async () => {
+  const file = join(SCRATCH, 'reservation.ts');
   const mine = { ...POLICIES['reservation'], name: 'mine' };
-  for (const path of [file, copy]) writeFileSync(path, `export default ${JSON.stringify(mine)};`);
+  writeFileSync(file, `export default ${JSON.stringify(mine)};`);
   for (const [given, labels] of [
-    [[file], ['mine']],
+    [[file], ['reservation']],
     [
       ['reservation', file],
       ['reservation', 'mine'],
-    ],
-    [
-      [file, copy],
-      ['reservation', 'copy'],
     ],
   ] as const) {
     const { runs, warnings } = await compare({
