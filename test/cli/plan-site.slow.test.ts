@@ -254,12 +254,14 @@ test('plan --from keeps the single replica of a run on one host', async () => {
   assert.is(plans[0].hosts, 1);
 });
 
-test('plan sizes a log whose many job starts alone exceed the daily limit', async () => {
+test('plan adds the time to start jobs only beside a policy with kernels, and then allows for it', async () => {
   const rows = Array.from({ length: 40 }, (_, job) => `ann,${600 * job},1500`);
   const table = put(join(folder, 'many.csv'), `who,at,run\n${rows.join('\n')}\n`);
   const columns = '--columns user=who,submit=at:s,duration=run:s,gpus=1 --sessions jobs';
   const flags = `${columns} --hosts 4 --gpus-per-host 1 --seeds 1 --policies batch-fcfs`;
-  const { policies, warnings } = await planJobs(['--trace', table], flags);
+  const [alone] = (await planJobs(['--trace', table], flags)).policies;
+  assert.equal([alone!.hosts, alone!.dailyWaitMinutes], [3, 0]);
+  const { policies, warnings } = await planJobs(['--trace', table], `${flags},reservation`);
   // A job arrives every 10 minutes and runs for 25, so three run at once.
   assert.equal([policies[0]!.isMet, policies[0]!.hosts], [true, 3]);
   assert.match(warnings.join(), /on any number of servers, a user waits \d+ minutes a day/);
