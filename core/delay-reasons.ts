@@ -46,13 +46,13 @@ export const HOST_REFUSALS = {
   'idle-memory': 'too little memory is free',
   'idle-vram': 'too little GPU memory is free',
   'too-small': 'the host is smaller than what the cell asks for',
-  'subscription-limit': 'too many notebooks count on this host already',
+  'subscription-limit': 'another kernel would take this host over the limit on oversubscription',
   reserved: 'it is kept for a cell that has waited too long',
   'would-delay': 'it would delay the first job in the queue',
   avoided: 'this kernel failed to start there a moment ago',
   failing: 'several kernels in a row failed to start there',
   'replica-starting': 'its replica there has not started yet',
-  'own-cards': "a neighbour has the GPUs that the kernel's process there is bound to",
+  'own-cards': "another notebook has the GPUs that the kernel's process there is bound to",
   yielded: 'its replica there could not take this cell',
 } as const;
 

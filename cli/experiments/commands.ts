@@ -109,7 +109,7 @@ export function addExperimentCommands(program: CommandParser): void {
       jobs: boundedIntegerOption(
         'jobs',
         [0, MAX_WORKER_PROCESSES],
-        'worker processes at once; 0: all runs in this one (default: one for each core, as memory allows)',
+        'number of worker processes; 0: simulate all runs in the main process (default: one for each core, as memory allows)',
       ),
       out: stringOption('folder of results: CSV files, report.html and a folder for each run'),
       replace: booleanOption('overwrite earlier results in the --out folder'),
@@ -127,7 +127,7 @@ export function addExperimentCommands(program: CommandParser): void {
     'report <folder>',
     'draw figures and report.html from a run, a comparison or an experiment',
     {
-      pdf: booleanOption('write each figure as PDF too'),
+      pdf: booleanOption('write a PDF file of each figure, besides the usual files'),
       width: stringOption('width of the PDF figures, in pt, in, cm or mm', { default: '3.33in' }),
       font: stringOption('TrueType or OpenType file to embed in the PDF figures (default: Arimo)'),
     },
@@ -160,7 +160,7 @@ export function addExperimentCommands(program: CommandParser): void {
         default: '1',
       }),
       out: stringOption('folder of results, replaced (default results/demo, or results/server)'),
-      all: booleanOption('print every measure, as `compare` does'),
+      all: booleanOption('print every measure, as `nbos compare` does'),
       ...SERVER,
     },
     async (given) =>
@@ -209,7 +209,10 @@ function addExperimentGroup(program: CommandParser): void {
         only: stringOption(
           'simulate only the run with this key, as listed by nbos experiment show',
         ),
-        timeout: durationOption('timeout', 'longest time of one run, such as 1h'),
+        timeout: durationOption(
+          'timeout',
+          'limit on the real time that one run may take, such as 1h',
+        ),
         ...NAMES,
       },
       run('runExperimentCommand'),

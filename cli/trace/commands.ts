@@ -108,7 +108,7 @@ export function addTraceCommands(program: CommandParser): void {
           'run-factor': numberOption(
             'run-factor',
             0,
-            'GPU cells of a lab or class run this many times as long',
+            'factor by which the run times of GPU cells in a lab or class are multiplied',
           ),
           seed: integerOption('seed', 0, 'random seed', { default: '1' }),
           ...OUT,

@@ -227,7 +227,7 @@ export const OPTIONS = {
       max: DAY_MS,
       unit: 'ms',
       source: 'guess',
-      meaning: 'on-demand policies release a host this long after it became empty',
+      meaning: 'with scaling=on-demand, a host is released this long after it became empty',
     },
     maxStandbyPerReleasedHost: {
       default: 1_000_000,
@@ -276,7 +276,7 @@ export const OPTIONS = {
       min: 1,
       unit: 'executions',
       source: 'guess',
-      meaning: 'most cells waiting for their own kernel',
+      meaning: 'most cells that wait behind earlier cells of the same kernel',
     },
     queueOrder: {
       default: 'fifo',
@@ -549,7 +549,7 @@ export const OPTIONS = {
       unit: 'ms',
       source: 'guess',
       meaning:
-        'prewarmed container start; when empty: uniform from prewarmedMinMs to prewarmedMaxMs',
+        'time to put a prewarmed container to use; when empty: uniform from prewarmedMinMs to prewarmedMaxMs',
     },
     renewalMs: {
       default: [] as LatencyQuantiles,
@@ -557,7 +557,7 @@ export const OPTIONS = {
       unit: 'ms',
       source: 'guess',
       meaning:
-        'time to reset a pool container after a session has used it, during which it starts cold; when empty: none',
+        'time to reset a pool container after a session has used it, during which it takes as long to start as a new one; when empty: none',
     },
     openingStartMs: {
       default: [] as LatencyQuantiles,

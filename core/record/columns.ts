@@ -96,7 +96,7 @@ export const CELL_COLUMNS: readonly ReportColumn[] = [
   integer('submit_ms', 'when the client submitted the cell in this run'),
   integer('duration_ms', 'run time in the trace'),
   integer('cpu_millis', 'CPU requested, in thousandths of a core'),
-  integer('memory_mb', 'memory asked for'),
+  integer('memory_mb', 'RAM that the cell requested'),
   number('gpus', 'GPUs asked for'),
   integer('vram_mb', 'GPU memory asked for'),
   text('status', 'completed, aborted, rejected or unfinished'),
@@ -135,8 +135,11 @@ export const CELL_COLUMNS: readonly ReportColumn[] = [
     isNew: true,
   },
   ...[
-    integer('start_ms', 'when its code started, submit_ms + delay_ms; empty if it never ran'),
-    integer('end_ms', 'when it was answered, submit_ms + tct_ms; empty if it is unfinished'),
+    integer(
+      'start_ms',
+      'when the code of the cell started, submit_ms + delay_ms; empty if it never ran',
+    ),
+    integer('end_ms', 'when the cell was answered, submit_ms + tct_ms; empty if it is unfinished'),
     integer(
       'recorded_wait_ms',
       "how long the job waited on the real cluster, according to the trace's log; empty if unknown",
@@ -157,23 +160,23 @@ export const SESSION_COLUMNS: readonly ReportColumn[] = [
     'times that a copy of the kernel moved to another host, to run a cell or to empty a host',
   ),
   number('demanded_gpu_hours', 'requested GPUs x hours that the session was open'),
-  number('busy_gpu_hours', 'GPUs x run time of its cells'),
+  number('busy_gpu_hours', 'GPUs x run time, summed over the cells of the session'),
   number('busy_share', 'busy_gpu_hours / demanded_gpu_hours'),
   integer('delay_sum_ms', "total time that the session's cells waited to start"),
-  integer('delay_max_ms', 'longest time that one of its cells waited to start'),
-  integer('tct_sum_ms', 'total time from submission to reply of its cells'),
+  integer('delay_max_ms', 'longest time that a cell of the session waited to start'),
+  integer('tct_sum_ms', 'time from submission to reply, summed over the cells of the session'),
   integer('lost_ms', 'run time lost to faults'),
 ];
 
 export const HOST_COLUMNS: readonly ReportColumn[] = [
   integer('host', 'number of the host'),
-  text('host_type', 'its type'),
-  number('gpus', 'its GPUs'),
-  integer('requested_ms', 'when it was asked for'),
-  integer('up_ms', 'when it was up; empty when it never came up'),
-  integer('end_ms', 'when it was released or lost; empty when up at the end'),
+  text('host_type', "the host's type"),
+  number('gpus', "number of the host's GPUs"),
+  integer('requested_ms', 'when the host was requested'),
+  integer('up_ms', 'when the host came up; empty if it never did'),
+  integer('end_ms', 'when the host was released or lost; empty if it was still up at the end'),
   text('end', "the host's final state: up, released, lost or failed"),
-  number('provisioned_gpu_hours', 'its GPUs x the time that it was up'),
+  number('provisioned_gpu_hours', 'GPUs of the host x hours that it was up'),
   number('bound_gpu_hours', 'GPUs that running cells held x time'),
   number('utilization', 'bound_gpu_hours / provisioned_gpu_hours'),
   integer('executions', 'cells that ran on the host'),
@@ -292,9 +295,18 @@ export const SUMMARY_COLUMNS: readonly ReportColumn[] = [
     'oracle_host_gpu_hours',
     'lower bound: GPU-hours of the whole hosts needed at each moment to run every cell at its time in the trace, on the fastest type of host',
   ),
-  number('trace_end_provisioned_gpu_hours', 'as provisioned_gpu_hours, until trace_end_ms'),
-  number('trace_end_busy_gpu_hours', 'as busy_gpu_hours, until trace_end_ms'),
-  number('trace_end_cost', 'as cost, until trace_end_ms'),
+  number(
+    'trace_end_provisioned_gpu_hours',
+    'GPU-hours of the hosts that were up, counted only until the trace ends (trace_end_ms)',
+  ),
+  number(
+    'trace_end_busy_gpu_hours',
+    'GPUs x run time of the cells, counted only until the trace ends (trace_end_ms)',
+  ),
+  number(
+    'trace_end_cost',
+    'what the provider pays, counted only until the trace ends (trace_end_ms)',
+  ),
   number('utilization', 'GPU-hours held by running cells / GPU-hours of the hosts that were up'),
   number('immediate_share', 'share of completed cells that got GPUs at the first attempt'),
   number(
@@ -338,7 +350,7 @@ export const SUMMARY_COLUMNS: readonly ReportColumn[] = [
   number('delay_p50_4gpu_ms', 'delay of cells of more than 1 and at most 4 GPUs, median'),
   number('delay_p50_8gpu_ms', 'delay of cells of more than 4 GPUs, median'),
   number('lost_gpu_hours', 'GPU-hours of run time lost to faults'),
-  number('host_hours', 'hours of hosts, until done_ms'),
+  number('host_hours', 'hours for which hosts were up, summed over all hosts, until done_ms'),
   number(
     'cost',
     'what the provider pays: host-hours x price of their type, booting included, until done_ms',
@@ -354,8 +366,11 @@ export const SUMMARY_COLUMNS: readonly ReportColumn[] = [
       'worst_user_waited_hours',
       'waited_hours of the user who waited most, or of a session if the trace has no users',
     ),
-    number('over_5s_share', 'share of completed cells with a delay over 5 s'),
-    integer('state_losses', 'cells submitted to a kernel that was stopped without its variables'),
+    number('over_5s_share', 'share of completed cells that waited over 5 s to start'),
+    integer(
+      'state_losses',
+      'cells submitted to a kernel that had lost its variables by being stopped',
+    ),
     number(
       'rerun_gpu_hours',
       'GPU-hours to rerun the cells (up to rerunLongestMs each) of kernels that lost their variables; not part of any other sum',
@@ -407,7 +422,10 @@ export const SUMMARY_COLUMNS: readonly ReportColumn[] = [
       'work_gpu_hours',
       'work done: as busy_gpu_hours, but with run times on a host of speed 1',
     ),
-    number('trace_end_work_gpu_hours', 'as work_gpu_hours, until trace_end_ms'),
+    number(
+      'trace_end_work_gpu_hours',
+      'work done (work_gpu_hours), counted only until the trace ends (trace_end_ms)',
+    ),
     number(
       'energy_kwh',
       'energy of the hosts; empty unless hostTypes have idleWatts and busyWatts',
@@ -423,7 +441,7 @@ export const SUMMARY_COLUMNS: readonly ReportColumn[] = [
     number('worst_user_daily_lost_minutes', 'the highest daily_lost_minutes of any user'),
     number(
       'slowed_hours',
-      'run time that neighbours on shared GPUs added to completed cells; not part of busy_gpu_hours',
+      'run time that other cells on shared GPUs added to completed cells; not part of busy_gpu_hours',
     ),
     integer(
       'oom_errors',

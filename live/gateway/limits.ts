@@ -75,19 +75,28 @@ const GATEWAY = {
   diskWarnDays: [7, 'warn of a disk that will fill within this time'],
   startMs: [60_000, "timeout of a kernel's start"],
   restoreMs: [600_000, 'timeout of restoring a kernel from the store'],
-  replayBytes: [512 * MIB, 'messages buffered for reconnecting clients, in total'],
-  kernelReplayBytes: [32 * MIB, 'messages buffered for reconnecting clients, per kernel'],
+  replayBytes: [
+    512 * MIB,
+    'most bytes of output buffered for clients that reconnect, over all kernels',
+  ],
+  kernelReplayBytes: [
+    32 * MIB,
+    'most bytes of output buffered for clients that reconnect, per kernel',
+  ],
   moveMs: [120_000, 'timeout of `nbos migrate`', { max: MAX_MIGRATION_TIMEOUT_MS }],
   schedulerFailures: [
     5,
     'scheduler failures within schedulerFailuresMs that the gateway survives',
     ZERO_ALLOWED_BOUNDS,
   ],
-  schedulerFailuresMs: [600_000, 'window in which scheduler failures are counted'],
+  schedulerFailuresMs: [
+    600_000,
+    'period over which failures of the scheduler are counted against the limit schedulerFailures',
+  ],
   waitNoticeMs: [2_000, 'time that a cell waits before its user is told why', ZERO_ALLOWED_BOUNDS],
   kernelQueue: [1_000, 'most waiting cells per kernel'],
-  kernelQueueBytes: [8 * MIB, 'most code in the waiting cells of one kernel'],
-  userQueueBytes: [32 * MIB, 'most code in the waiting cells of one user'],
+  kernelQueueBytes: [8 * MIB, 'most bytes of code in the waiting cells of one kernel'],
+  userQueueBytes: [32 * MIB, 'most bytes of code in the waiting cells of one user'],
   userMessageBytes: [
     256 * MIB,
     "most bytes of one user's messages, other than cells, on their way to kernels",
@@ -190,9 +199,9 @@ const JOBS = {
   ],
   jobsInLine: [
     4,
-    "most equal-sized jobs of one user in the scheduler's queue; further jobs wait behind them",
+    "most jobs of one user with the same resource request in the scheduler's queue; further jobs wait behind them",
   ],
-  jobLogMb: [64, 'largest log of a job; the oldest output is dropped'],
+  jobLogMb: [64, 'size limit of the log of a job; beyond it, the oldest output is dropped'],
   userJobLogsMb: [
     512,
     "size of the logs of a user's finished jobs at which older jobs are deleted",

@@ -127,7 +127,7 @@ export const DOCKER_SETTING_DEFINITIONS = {
   }),
   pids: setting(
     'count',
-    'processes and threads of a kernel (default: 512 per CPU, at least 4096)',
+    'most processes and threads of a kernel (default: 512 per CPU, at least 4096)',
     {
       stored: 'docker.pids',
     },

@@ -259,7 +259,8 @@ export const IMPORT_OPTIONS = {
     min: 1,
     max: 100_000,
     of: 'raw',
-    meaning: 'gap in the GPU data that ends a session, if --raw-cpu-missing is reached too',
+    meaning:
+      'gap in the GPU data that ends a session, if the CPU data has a gap of --raw-cpu-missing',
   },
   rawCpuMissing: {
     flag: 'raw-cpu-missing',
@@ -269,7 +270,8 @@ export const IMPORT_OPTIONS = {
     min: 1,
     max: 100_000,
     of: 'raw',
-    meaning: 'gap in the CPU data that ends a session, if --raw-gpu-missing is reached too',
+    meaning:
+      'gap in the CPU data that ends a session, if the GPU data has a gap of --raw-gpu-missing',
   },
   nodes: {
     flag: 'nodes',

@@ -7,13 +7,13 @@ const PROCESS = {
   idleMs: [10_000, "longest wait for a kernel's Jupyter status `idle` after a cell's reply"],
   outputBytes: [
     64 * 2 ** 20,
-    'largest output; a larger one is replaced by a note',
+    'size limit of one output of a cell; a larger output is replaced by a note',
     { min: 2 ** 20, max: 2 ** 28 },
   ],
   outputBuffers: [10_000, 'most binary buffers in an output'],
   frameBytes: [
     2 ** 30,
-    'largest ZeroMQ frame from a kernel, or message from a container; more closes the connection',
+    'size limit of a ZeroMQ frame from a kernel, or a message from a container; a larger one closes the connection',
     { min: 2 ** 20, max: 2 ** 31 - 1 },
   ],
   unreadMessages: [
@@ -44,9 +44,12 @@ const PROCESS = {
 const OUTPUTS = {
   memoryBytes: [
     8 * 2 ** 20,
-    'outputs per kernel that a host keeps in memory before spilling to disk',
+    'bytes of output per kernel that a host keeps in memory before spilling to disk',
   ],
-  fileBytes: [256 * 2 ** 20, 'outputs per kernel kept on disk; the oldest are dropped'],
+  fileBytes: [
+    256 * 2 ** 20,
+    'bytes of output per kernel that a host keeps on disk; beyond that, the oldest outputs are dropped',
+  ],
 } as const;
 
 /** Default limits on how many bytes of a kernel's outputs a host buffers in memory and on disk. */

@@ -22,11 +22,11 @@ const KERNEL = {
   ],
   mostTableBytes: [
     33_554_432,
-    "largest index of a kernel's saved variables and their files; a cell that exceeds it fails",
+    "size limit of the list that names a kernel's saved variables and their files; a cell fails if its new variables would make the list larger",
   ],
   replyBytes: [
     262_144,
-    'largest cell reply; a larger one is cut to its status',
+    'size limit of the reply to a cell; of a larger reply, only the status is sent',
     { min: 1, max: 2 ** 22 },
   ],
   undoStates: [

@@ -9,7 +9,7 @@ export const SUPERVISOR_OPTION_SPECS = {
   ],
   spareModules: [
     2_000,
-    'if a kernel has imported about this many modules, only one of its standby copies loads it in advance; 0: all do',
+    'if a kernel has imported about this many modules or more, only one of its standby copies loads its state in advance; 0: all do',
     ZERO_ALLOWED_BOUNDS,
   ],
   mostRestartMs: [300_000, 'longest backoff before restarting a process'],

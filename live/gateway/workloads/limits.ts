@@ -4,7 +4,10 @@ const MIB = 1024 * 1024;
 
 const WORKLOADS = {
   traceBytes: [256 * MIB, 'largest trace that may be uploaded'],
-  tracesKept: [20, 'most uploaded or synthetic traces; the oldest is dropped'],
+  tracesKept: [
+    20,
+    'most uploaded or synthetic traces that the gateway keeps; beyond that, the oldest is deleted',
+  ],
 
   /** Silence after which a remote trace replay counts as failed. */
   workloadSilentMs: 30_000,

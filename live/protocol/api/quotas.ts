@@ -18,7 +18,7 @@ export const QUOTA_DEFINITIONS = {
   kernels: {
     option: 'kernelsPerUser',
     flag: 'kernels',
-    help: 'most kernels',
+    help: 'most kernels that the user may have',
     column: 'kernels',
     unit: 'kernels',
   },

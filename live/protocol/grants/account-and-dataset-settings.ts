@@ -59,8 +59,12 @@ export const ACCOUNTS_SCHEMA = z.strictObject({
     .record(TEXT, z.union([ACCOUNT, NUMBERS]))
     .default({})
     .describe('by user: the name of an account, or `{"uid", "gid", "groups", "name"}`'),
-  minUid: ID.min(MIN_KERNEL_UID).default(1000).describe('lower uids are refused (default 1000)'),
-  minGid: ID.default(1000).describe('kernels do not get groups with a lower gid (default 1000)'),
+  minUid: ID.min(MIN_KERNEL_UID)
+    .default(1000)
+    .describe('accounts with a uid below this number are refused (default 1000)'),
+  minGid: ID.default(1000).describe(
+    'kernels do not get groups with a gid below this number (default 1000)',
+  ),
   systemGroups: z
     .array(ID)
     .default([100])
@@ -87,18 +91,25 @@ const ENVIRONMENT = z
       .string()
       .regex(/^\w[\w.:/@[\]-]*$/, 'expected the name of an image')
       .optional()
-      .describe('image of its containers'),
+      .describe("container image of the environment's kernels"),
     python: PATH.optional().describe('the interpreter on the hosts, or in the image'),
     env: z
       .record(VARIABLE, z.string().regex(/^[^\0]*$/))
       .default({})
       .describe('environment variables, which every user can read'),
-    gpus: z.number().min(0).max(1024).optional().describe('GPUs of a cell that names no number'),
-    gpuType: TEXT.optional().describe('type or least size of those GPUs, such as A100 or 40GB'),
-    cpus: z.number().positive().optional().describe('CPUs of a kernel'),
-    memoryMb: z.int().min(16).optional().describe('memory of a kernel'),
-    shmMb: z.int().min(1).optional().describe('shared memory of a kernel'),
-    pids: z.int().min(16).optional().describe('processes and threads of a kernel'),
+    gpus: z
+      .number()
+      .min(0)
+      .max(1024)
+      .optional()
+      .describe('number of GPUs for a cell that does not ask for a number'),
+    gpuType: TEXT.optional().describe(
+      'type or least memory of the GPUs that its cells get, such as A100 or 40GB',
+    ),
+    cpus: z.number().positive().optional().describe('most CPUs that a kernel may use'),
+    memoryMb: z.int().min(16).optional().describe('memory limit of a kernel, in MB'),
+    shmMb: z.int().min(1).optional().describe('shared memory of a kernel, in MB'),
+    pids: z.int().min(16).optional().describe('most processes and threads of a kernel'),
     prewarm: z
       .int()
       .min(0)
@@ -109,8 +120,8 @@ const ENVIRONMENT = z
   .refine(({ image, python }) => (image ?? python) !== undefined, 'expected "image" or "python"');
 
 const DATASET = z.strictObject({
-  path: PATH.describe('its directory, the same on all hosts'),
-  writable: z.boolean().default(false).describe('containers may write in it'),
+  path: PATH.describe('directory of the data set, the same on all hosts'),
+  writable: z.boolean().default(false).describe('containers may write in the data set'),
   users: z
     .array(TEXT)
     .optional()
@@ -118,7 +129,7 @@ const DATASET = z.strictObject({
   groups: z
     .array(z.union([ID, TEXT]))
     .optional()
-    .describe('Unix groups whose members get it'),
+    .describe('Unix groups whose members get the data set'),
   variable: VARIABLE.optional().describe(
     "an environment variable that is set to the data set's path, such as `HF_HOME`",
   ),
@@ -128,7 +139,9 @@ export const GRANT_SECTION_SCHEMAS = {
   accounts: z
     .union([z.literal(false), ACCOUNTS_SCHEMA])
     .optional()
-    .describe('kernels run as [Unix accounts](../users.md#unix-accounts); `false` ends that'),
+    .describe(
+      'kernels run as [Unix accounts](../users.md#unix-accounts); `false` switches Unix accounts off',
+    ),
   environments: z
     .record(NAME, ENVIRONMENT)
     .optional()

@@ -333,7 +333,8 @@ export const EXTENSION_CHECKS: ExtensionCheck[] = [
   { extension: 'jupyter-archive', tested: 'works: a folder as a ZIP file', run: downloadArchive },
   {
     extension: 'dask-labextension',
-    tested: 'answers. With Unix accounts and no containers, it may not start a cluster',
+    tested:
+      'responds to requests. With Unix accounts and no containers, it may not start a cluster',
     run: refuseCluster,
   },
   {

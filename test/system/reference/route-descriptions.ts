@@ -41,7 +41,7 @@ type Descriptions = Readonly<Record<string, RouteDescription>>;
 
 const READ_QUERY = ['type', 'format', 'content', 'hash', 'merge'];
 const COURSE_QUERY = ['repo', 'branch', 'urlpath', 'subpath', 'targetpath'];
-const NOT_FOR_ROOT = 'Refused for the root';
+const NOT_FOR_ROOT = 'Refused, because the root of the workspace cannot be changed';
 
 const JUPYTER: Descriptions = {
   'GET /api': { summary: 'API and gateway versions' },
@@ -114,13 +114,16 @@ const JUPYTER: Descriptions = {
   },
   'GET /api/sessions/{session}': { summary: 'One session' },
   'PATCH /api/sessions/{session}': {
-    summary: 'Change path or kernel',
+    summary: "Change a session's path or kernel",
     body: sessions.PATCH_SESSION_BODY,
   },
-  'DELETE /api/sessions/{session}': { summary: 'Close, and shut the kernel down', status: 204 },
+  'DELETE /api/sessions/{session}': {
+    summary: 'Close a session, and shut its kernel down',
+    status: 204,
+  },
   'GET /api/contents': { summary: "List the workspace's root", query: READ_QUERY },
   'POST /api/contents': {
-    summary: 'Create or copy into the root',
+    summary: 'Create a file or folder in the root of the workspace, or copy one there',
     status: 201,
     body: contents.NEW_FILE_BODY,
   },
@@ -139,11 +142,14 @@ const JUPYTER: Descriptions = {
     body: contents.NEW_FILE_BODY,
   },
   'PUT /api/contents/{path}': {
-    summary: 'Save, whole or in chunks; 201 if new',
+    summary: 'Save a file, whole or in chunks; status 201 if the file is new',
     query: ['whole'],
     body: contents.SAVE_FILE_BODY.extend({ content: z.unknown().optional() }),
   },
-  'PATCH /api/contents/{path}': { summary: 'Rename', body: contents.RENAME_FILE_BODY },
+  'PATCH /api/contents/{path}': {
+    summary: 'Rename a file or directory',
+    body: contents.RENAME_FILE_BODY,
+  },
   'DELETE /api/contents/{path}': {
     summary: 'Delete a file, a directory or `FILE/checkpoints/ID`',
     status: 204,
@@ -172,7 +178,10 @@ const SYSTEM: Descriptions = {
     summary: 'Take a host out of service; kernels that would lose something by moving stay',
     returns: 'HostStatus',
   },
-  'POST /nbos/hosts/{id}/enable': { summary: 'Return to service', returns: 'HostStatus' },
+  'POST /nbos/hosts/{id}/enable': {
+    summary: 'Return a drained host to service',
+    returns: 'HostStatus',
+  },
   'POST /nbos/hosts/{id}/revoke': { summary: "Revoke the host's key", returns: 'HostStatus' },
   'POST /nbos/faults': {
     summary: 'Inject a fault; needs `--enable-faults`',
@@ -271,7 +280,7 @@ const USERS: Descriptions = {
   'GET /nbos/closed': { summary: 'Closed notebooks whose variables are retained' },
   'DELETE /nbos/closed/{id}': { summary: "Delete a closed notebook's variables", status: 204 },
   'POST /nbos/tokens/{name}/renew': {
-    summary: 'Extend a token',
+    summary: 'Extend the lifetime of a token',
     body: renewTokenBodySchema(HTTP_LIMITS),
   },
   'POST /nbos/tokens/{name}/release': {
@@ -361,7 +370,7 @@ const REPLAYS: Descriptions = {
     summary: "Download a finished replay's report or one of its CSV files",
   },
   'PATCH /nbos/workloads/{name}': {
-    summary: 'Pause, stop or change speed',
+    summary: 'Pause or stop a replay, or change its speed',
     returns: 'Workload',
     body: workloads.CHANGE_WORKLOAD_BODY,
   },
@@ -390,10 +399,10 @@ const REPLAYS: Descriptions = {
 
 const DASHBOARD: Descriptions = {
   'GET /': { summary: 'The dashboard, or instructions for clients other than browsers' },
-  'GET /favicon.ico': { summary: 'No icon', status: 204 },
+  'GET /favicon.ico': { summary: 'An empty answer, because there is no icon', status: 204 },
   'GET /web/page.js': { summary: "The dashboard's script" },
-  'GET /web/worker.js': { summary: 'Web worker' },
-  'GET /web/page.css': { summary: 'Style sheet' },
+  'GET /web/worker.js': { summary: "The dashboard's web worker" },
+  'GET /web/page.css': { summary: "The dashboard's style sheet" },
   'GET /web/policy.js': { summary: "The operator's own policy, if any" },
 };
 
@@ -435,7 +444,9 @@ const LAB: Descriptions = {
   'DELETE /lab/api/workspaces/{id}': { summary: 'Delete a workspace', status: 204 },
   'GET /lab/api/translations': { summary: 'The installed language packs' },
   'GET /lab/api/translations/{locale}': { summary: "One language pack's texts" },
-  'GET /api/config/{section}': { summary: 'Always an empty configuration' },
+  'GET /api/config/{section}': {
+    summary: "Jupyter's front-end configuration, which is always empty",
+  },
   'GET /api/nbconvert': { summary: 'The formats for exports' },
   'GET /nbconvert/{format}/{path}': {
     summary: 'Export a notebook',

@@ -68,10 +68,13 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
       'key files in `keys/`',
       'ZeroMQ CURVE keys for the links between gateway and hosts',
     ],
-    'live/protocol/keys/host-keys.ts': ['`ID.keys`, `gateway.keys`', 'keys for another machine'],
+    'live/protocol/keys/host-keys.ts': [
+      '`ID.keys`, `gateway.keys`',
+      'connection keys for a host or gateway on another machine',
+    ],
     'live/gateway/state-file.ts': [
       '`gateway/*.json`',
-      "the version check that the gateway's JSON state files share",
+      "the version field that all of the gateway's JSON state files have",
     ],
     'live/gateway/control/kernel-actions/last-known-hosts.ts': [
       '`gateway/kernel-hosts.json`',
@@ -128,7 +131,10 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
       '`gateway/removed-kernels`',
       'ids of deleted kernels',
     ],
-    'live/gateway/workloads/workload-list.ts': ['`workload.json`', 'one trace replay'],
+    'live/gateway/workloads/workload-list.ts': [
+      '`workload.json`',
+      'the record of one trace replay',
+    ],
     'live/gateway/backup.ts': ['backup', 'a header line with length and SHA-256, then JSON'],
     'live/client/login.ts': ['`login.json`', 'the server and token of `nbos login`'],
     'live/client/running-systems.ts': ['`PID.json`', 'how commands find a local system'],
@@ -173,7 +179,10 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
       '`kernels/ID/tables/`',
       'encrypted kernel state in the store',
     ],
-    'live/stores/redis-store.ts': ['Redis object', 'the head of an object stored in chunks'],
+    'live/stores/redis-store.ts': [
+      'Redis object',
+      'the header of an object that is stored in chunks',
+    ],
     'live/protocol/wire/messages.ts': [
       'wire protocol',
       'messages between gateway and agents; not stored',
