@@ -118,6 +118,7 @@ function Way({ cell, total }: { cell: CellView; total: number }) {
 function Refusals({ cell }: { cell: CellView }) {
   return (
     <ul class="refusals">
+      {cell.refusals.length > 0 && <li class="help">When it joined the queue:</li>}
       {cell.refusals.map(({ host, why, hasReplica }) => (
         <li key={host}>
           <b>{host}</b> {HOST_REFUSALS[why]}

@@ -62,7 +62,7 @@ function Row(wait: LongWait) {
   return (
     <tr class={isChosen ? 'marked' : ''}>
       <td>
-        <b>{waitTimeText(waitedMs)}</b>
+        <b title={`${Math.round(waitedMs)} ms`}>{waitTimeText(waitedMs)}</b>
         {cell.status === 'waiting' && <small>so far</small>}
       </td>
       <td>

@@ -298,6 +298,8 @@ function newPlot(place: HTMLElement, width: number, { lines, unit }: LinesProps)
         {
           ...axis,
           label: 'delay (s)',
+          // Room for delays of days, which have six digits.
+          size: 70,
           show: lines.includes(DELAY),
           side: 1,
           scale: 's',
