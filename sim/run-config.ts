@@ -1,5 +1,5 @@
 import { checkConfig } from '../core/config/check.ts';
-import { resolveConfig } from '../core/config/config.ts';
+import { hostCountBoundsOf, resolveConfig } from '../core/config/config.ts';
 import {
   type Config,
   OPTIONS,
@@ -52,6 +52,23 @@ export function buildRunConfig(policy: Policy, ...given: readonly PartialConfig[
       'config-bad-value',
       `replicas=${config.replicas}: the policy ${policy.name} does not replicate kernels`,
       'Leave replicas at 1, or choose a policy whose `replicated` is true.',
+    );
+  return config;
+}
+
+/**
+ * As `buildRunConfig`, for a simulation that a user asks for. It refuses a fixed cluster that would
+ * silently have fewer hosts than `options` name. The default of `hosts` is never refused.
+ * @throws NbosError config-bad-value
+ */
+export function buildRequestedRunConfig(policy: Policy, options: PartialConfig): Config {
+  const config = buildRunConfig(policy, options);
+  const { max } = hostCountBoundsOf(config);
+  if (config.fixed && options.hosts !== undefined && options.hosts > max)
+    throw new NbosError(
+      'config-bad-value',
+      `a fixed cluster cannot have ${options.hosts} hosts, because the maxHosts of its hostTypes add up to ${max}`,
+      `Ask for at most ${max}, or raise maxHosts in the configuration file and simulate again.`,
     );
   return config;
 }

@@ -13,6 +13,7 @@ import { INTERNAL_OPTIONS } from '../../live/site/internal-options.ts';
 import { COMMON_OPTIONS_BY_GOAL } from '../../live/site/options-by-operator-goal.ts';
 import { buildRunConfig, resolvePolicy } from '../../sim/policy-file.ts';
 import { summaryAsJson } from '../../sim/record/summary.ts';
+import { buildRequestedRunConfig } from '../../sim/run-config.ts';
 import { simulateToFolder } from '../../sim/simulate.ts';
 import { importNoteText, sortNotesByShare } from '../../traces/native/import-notes.ts';
 import { interruptController } from '../../util/async/ctrl-c-controller.ts';
@@ -60,7 +61,7 @@ export async function runSimulateCommand(given: ParsedArguments): Promise<void> 
   const policy = name === AUTO_POLICY_DESCRIPTION.name ? chooseAutoPolicy(options) : named;
   if (name === AUTO_POLICY_DESCRIPTION.name)
     printNote(given, `note: ${autoPolicyChoiceText(policy.name)}`);
-  const config = buildRunConfig(policy, options);
+  const config = buildRequestedRunConfig(policy, options);
   const progress = startProgressBar(policy.name, {
     unit: 'cells',
     quiet: isFlagSet(given, 'quiet'),

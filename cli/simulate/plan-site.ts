@@ -12,6 +12,7 @@ import {
   LOCKOUT_RULE_TEXT,
   parseTarget,
   type ServiceLevelTarget,
+  targetText,
 } from '../../experiments/capacity/service-level-target.ts';
 import {
   type FixedCluster,
@@ -190,7 +191,7 @@ async function planServers(
     .filter((_, at) => isTraceOversizeError(fits[at]))
     .map(({ policy }) => policy.name);
   const oversize = (fits[main] as ImportNote[]).find(({ code }) => code.startsWith('oversize-'));
-  const tooSmall = smallRecordWarning(question, spanMs);
+  const tooSmall = smallRecordWarning(question, spanMs, unit);
   const changedWork = notes.filter(({ share }) => share !== undefined).map(noteText);
   const assumed = notes.filter(({ code }) => ASSUMPTION_NOTES.includes(code));
   const doubtful = notes.filter(
@@ -391,9 +392,7 @@ function assumptionsOf(
     `Where idle notebooks are stopped, that happens after ${formatDuration(config.reclaimAfterMs)}. The time to compute lost variables again is not counted.`,
     "Out-of-memory errors are limited only by a target such as --target 'oom_errors<1'.",
   ];
-  const wait = `users wait at most ${target.dailyWaitMinutes} minutes a day on average`;
-  const start = target === TARGET ? ', and 99 % of the cells start within 30 s' : '';
-  const goal = target.dailyWaitMinutes === undefined ? target.text : wait + start;
+  const goal = targetText(target, isBatch ? 'job' : 'cell');
   const servers = serversOf(config);
   const origin = String(servers) === String(site?.servers) ? 'as the metrics show' : 'as given';
   const mixed = mixOfServersText(config, servers);
@@ -425,13 +424,18 @@ function mixOfServersText(config: Config, servers: readonly number[]): string {
   return new Set(servers).size > 1 ? ' Servers of the last kind are removed first.' : '';
 }
 
-function smallRecordWarning({ trace, target }: SitePlanRequest, spanMs: number): string {
+function smallRecordWarning(
+  { trace, target }: SitePlanRequest,
+  spanMs: number,
+  unit: 'job' | 'cell',
+): string {
   // Count more than six days as a full week: a week's log begins with the first notebook on Monday,
   // not at midnight.
   const ms = spanMs > 6 * DAY_MS ? Math.max(spanMs, 7 * DAY_MS) : spanMs;
   return smallWorkloadWarning(
     { notebooks: trace.sessions.count, cells: trace.cells.count, ms },
     target,
+    unit,
   );
 }
 

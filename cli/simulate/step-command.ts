@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { buildRunConfig, resolvePolicy } from '../../sim/policy-file.ts';
+import { buildRequestedRunConfig } from '../../sim/run-config.ts';
 import { simulateToFolder } from '../../sim/simulate.ts';
 import { RUN_FILE } from '../../traces/runs/run-folder.ts';
 import { getString, type ParsedArguments, requireString } from '../arguments.ts';
@@ -50,7 +51,7 @@ export async function runStepCommand(given: ParsedArguments): Promise<void> {
     // Programs that use neither `decide` nor --out may rely on the base policy's name.
     const name = (chosen ?? out) === undefined ? base.name : programPolicyName(base);
     const policy = program.extend(base, name);
-    const config = buildRunConfig(policy, options);
+    const config = buildRequestedRunConfig(policy, options);
     if (chosen !== undefined) checkDecisions(chosen, base, config.queueOrder);
     const source: RunSource = {
       ...runSourceOf(spec, resolved, config, options),

@@ -3,7 +3,7 @@ import type { PartialConfig } from '../../core/config/options.ts';
 import { pluralize } from '../../core/number-text.ts';
 import { serverOptions } from '../../experiments/capacity/site-plan.ts';
 import { ampleHostTypes } from '../../sim/ample-cores-and-ram.ts';
-import { withListedHosts } from '../../sim/partition-sizes.ts';
+import { listedHostCount, withListedHosts } from '../../sim/partition-sizes.ts';
 import { mergeOptions } from '../../sim/run-config.ts';
 import type { RecordedSite } from '../../traces/formats/dcgm-hardware.ts';
 import type { Trace } from '../../traces/native/trace.ts';
@@ -20,8 +20,12 @@ export function clusterOptionsForTrace(
 ): PartialConfig {
   const chosen = mergeOptions(recordedOn, ...layers);
   const options = siteConfig(site, chosen);
-  if (chosen.hostTypes !== undefined) return withListedHosts(options, trace);
-  return { ...options, ...ampleHosts(options, trace) };
+  if (chosen.hostTypes === undefined) return { ...options, ...ampleHosts(options, trace) };
+  const listed = listedHostCount(chosen.hostTypes) ?? Number.POSITIVE_INFINITY;
+  // The recorded number of servers is only a default, which the user's host types may lower.
+  if (mergeOptions(...layers).hosts === undefined && (options.hosts ?? 0) > listed)
+    return { ...options, hosts: listed };
+  return withListedHosts(options, trace);
 }
 
 function siteConfig(site: RecordedSite | undefined, chosen: PartialConfig): PartialConfig {

@@ -448,6 +448,10 @@ export const SUMMARY_COLUMNS: readonly ReportColumn[] = [
       'runs that failed for lack of memory on a shared GPU, without simulated oversized batches',
     ),
     integer('gpu_moves', 'idle processes restarted on another GPU, to get away from a long cell'),
+    integer(
+      'wait_max_ms',
+      'longest wait of one cell, completed or not: its time until the first start plus its suspensions',
+    ),
   ].map((column) => ({ ...column, isNew: true as const })),
 ];
 

@@ -1,7 +1,13 @@
 import { DURATION_FORMAT_HINT, formatDuration, parseDuration } from '../../core/config/duration.ts';
 import { NbosError } from '../../core/errors.ts';
+import { pluralize } from '../../core/number-text.ts';
 import { SUMMARY_COLUMNS } from '../../core/record/columns.ts';
-import { dailyWaitOrLostMinutes } from '../../sim/record/measures.ts';
+import {
+  dailyWaitOrLostMinutes,
+  formatMeasure,
+  minutesText,
+  summaryValue,
+} from '../../sim/record/measures.ts';
 import type { RunSummary } from '../../sim/record/summary.ts';
 import { didYouMeanHint } from '../../util/text/suggest.ts';
 
@@ -75,20 +81,84 @@ export const LOCKOUT_RULE_TEXT =
  * Whether some user is locked out. A wait of `acceptedMs`, which the operator allows, is not that.
  */
 export function locksOutUser(summary: RunSummary, acceptedMs: number): boolean {
+  return missedLockoutRule(summary, acceptedMs) !== undefined;
+}
+
+/** A limit that a run exceeds. The kind 'measure' is the target's own measure. */
+export interface MissedRule {
+  readonly kind: 'unfinished' | 'measure' | 'daily-wait' | 'longest-delay' | 'worst-user';
+  /** in ms for 'longest-delay', and in minutes for 'daily-wait' and 'worst-user' */
+  readonly value: number;
+  readonly limit: number;
+}
+
+function missedLockoutRule(summary: RunSummary, acceptedMs: number): MissedRule | undefined {
   const limitMs = Math.max(LOCKED_OUT_MS, acceptedMs);
-  const dailyMs = MINUTE_MS * dailyWaitOrLostMinutes(summary, 'worst_user_');
-  return Number(summary['delay_max_ms']) > limitMs || dailyMs > 2 * limitMs;
+  const rules: MissedRule[] = [
+    { kind: 'longest-delay', value: Number(summary['delay_max_ms']), limit: limitMs },
+    {
+      kind: 'worst-user',
+      value: dailyWaitOrLostMinutes(summary, 'worst_user_'),
+      limit: (2 * limitMs) / MINUTE_MS,
+    },
+  ];
+  return rules.find(({ value, limit }) => value > limit);
+}
+
+/** The first rule that keeps a run from meeting the target; undefined if the run meets it. */
+export function missedRuleOf(
+  target: ServiceLevelTarget,
+  summary: RunSummary,
+): MissedRule | undefined {
+  const { column, isMost, value: limit, dailyWaitMinutes = Number.POSITIVE_INFINITY } = target;
+  const unfinished = Number(summary['unfinished']);
+  if (unfinished > 0) return { kind: 'unfinished', value: unfinished, limit: 0 };
+  const value = summaryValue(summary, column);
+  if (!(isMost ? value < limit : value > limit)) return { kind: 'measure', value, limit };
+  const minutes = dailyWaitOrLostMinutes(summary);
+  if (minutes > dailyWaitMinutes)
+    return { kind: 'daily-wait', value: minutes, limit: dailyWaitMinutes };
+  const msPerUnit = column.endsWith('_minutes') ? MINUTE_MS : Number(column.startsWith('delay_'));
+  return missedLockoutRule(summary, msPerUnit * limit);
 }
 
 /** Whether a run meets the target. A run with unfinished cells or a locked-out user never does. */
 export function isTargetMet(target: ServiceLevelTarget, summary: RunSummary): boolean {
-  const { column, isMost, value, dailyWaitMinutes = Number.POSITIVE_INFINITY } = target;
-  const measured = summary[column];
-  if (typeof measured !== 'number' || Number(summary['unfinished']) > 0) return false;
-  const msPerUnit = column.endsWith('_minutes') ? MINUTE_MS : Number(column.startsWith('delay_'));
-  if (locksOutUser(summary, msPerUnit * value)) return false;
-  if (dailyWaitOrLostMinutes(summary) > dailyWaitMinutes) return false;
-  return isMost ? measured < value : measured > value;
+  return missedRuleOf(target, summary) === undefined;
+}
+
+/** Words a target. Only the default targets, which the user has not typed, limit the daily wait. */
+export function targetText(target: ServiceLevelTarget, unit: 'job' | 'cell'): string {
+  if (target.dailyWaitMinutes === undefined) return target.text;
+  const wait = `users wait at most ${target.dailyWaitMinutes} minutes a day on average`;
+  if (target.column !== 'delay_p99_ms') return wait;
+  return `${wait}, and 99 % of the ${unit}s start within ${target.value / 1000} s`;
+}
+
+/** Words a missed rule as a clause, such as "one job waits 3 h to start, and the limit is 1 h". */
+export function missedRuleText(
+  { kind, value, limit }: MissedRule,
+  target: ServiceLevelTarget,
+  unit: 'job' | 'cell',
+): string {
+  const lockout = 'the rule against locking a user out allows';
+  switch (kind) {
+    case 'unfinished':
+      return `${pluralize(value, unit)} cannot finish`;
+    case 'measure': {
+      if (!Number.isFinite(value)) return `${target.measure} has no value`;
+      const [found, allowed] = [value, limit].map((each) => formatMeasure(each, target.column));
+      return target.column === 'delay_p99_ms'
+        ? `99 % of the ${unit}s start within ${found}, and the limit is ${allowed}`
+        : `${target.measure} is ${found}, and the limit is ${allowed}`;
+    }
+    case 'daily-wait':
+      return `a user waits ${minutesText(value)} minutes a day, and the limit is ${limit}`;
+    case 'longest-delay':
+      return `one ${unit} waits ${formatDuration(value)} to start, and ${lockout} ${formatDuration(limit)}`;
+    case 'worst-user':
+      return `the worst-off user waits ${minutesText(value)} minutes a day, and ${lockout} ${minutesText(limit)}`;
+  }
 }
 
 export function formatTargetValue({ column }: ServiceLevelTarget, value: number): string {

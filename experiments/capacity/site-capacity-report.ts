@@ -12,7 +12,7 @@ import {
   waitComparisonSentences,
   waitComparisonTable,
 } from './recorded-waits-text.ts';
-import type { ServiceLevelTarget } from './service-level-target.ts';
+import { missedRuleText, type ServiceLevelTarget, targetText } from './service-level-target.ts';
 import {
   type ClusterSizing,
   MAX_SITE_GROWTH_FACTOR,
@@ -76,6 +76,7 @@ function labelOf({ name }: ClusterSizing): string {
 
 /** Formats a delay, rounded up to whole seconds so that "cells start within …" stays true. */
 function within(ms: number): string {
+  if (ms === 0) return '0 s';
   return formatDuration(1000 * Math.ceil(ms / 1000)).replace('.0 s', ' s');
 }
 
@@ -84,7 +85,8 @@ function needText(
   { hosts: owned, isLowerBound, isBatch }: SiteCapacityReport,
 ): string {
   const [label, servers] = [labelOf(sizing), pluralize(sizing.hosts, 'server')];
-  const delay = `a user waits ${minutesText(sizing.dailyWaitMinutes)} minutes a day, the worst-off user ${minutesText(sizing.worstUserDailyWaitMinutes)}, and 99 % of the ${isBatch ? 'jobs' : 'cells'} start within ${within(sizing.delayP99Ms)}`;
+  const start = sizing.delayP99Ms === 0 ? 'at once' : `within ${within(sizing.delayP99Ms)}`;
+  const delay = `a user waits ${minutesText(sizing.dailyWaitMinutes)} minutes a day, the worst-off user ${minutesText(sizing.worstUserDailyWaitMinutes)}, and 99 % of the ${isBatch ? 'jobs' : 'cells'} start ${start}`;
   const floor =
     sizing.usefulHosts === undefined
       ? ` The search stops at ${MAX_SITE_GROWTH_FACTOR} times your servers (--hosts), or at the limits of hostTypes.`
@@ -111,6 +113,17 @@ function otherWorkText({ otherWork, hosts }: SiteCapacityReport): string {
     : `${fact}, and needs all your servers at its peak, so none can go. The rest of this page supposes that it leaves one free. `;
 }
 
+/** The target, and why today's servers miss it if they do. */
+function decidingRuleText({ target, isBatch, policies }: SiteCapacityReport): string {
+  const unit = isBatch ? 'job' : 'cell';
+  const { todayMissedRule, todayDailyWaitMinutes } = policies[0]!;
+  const goal = `The target: ${targetText(target, unit)}; and no user is locked out.`;
+  if (todayDailyWaitMinutes === null)
+    return `${goal} Today's servers are too few for some ${unit}.`;
+  if (todayMissedRule === undefined) return goal;
+  return `${goal} Today's servers miss it: ${missedRuleText(todayMissedRule, target, unit)}.`;
+}
+
 /**
  * Sentences that say how many servers the site needs, starting with the policy of new sites.
  */
@@ -130,7 +143,11 @@ function answerOf(report: SiteCapacityReport): string[] {
           `As new sites run it, ${needText(shared, report)}`,
           `The rest of this page is for the policy ${main.name}. ${needText(main, report)}`,
         ];
-  const sentences = [oversizeText(report) + otherWorkText(report) + first, ...others];
+  const sentences = [
+    oversizeText(report) + otherWorkText(report) + first,
+    ...others,
+    decidingRuleText(report),
+  ];
   const today = main.todayDailyWaitMinutes ?? undefined;
   if (today !== undefined && main.hosts !== hosts)
     sentences.push(
@@ -211,6 +228,7 @@ function tablesOf({ policies, variations, hosts, isBatch }: SiteCapacityReport):
     minutesText(sizing.worstUserDailyWaitMinutes),
     within(sizing.delayP99Ms),
   ];
+  const hasRoom = policies.some(({ moreUsers }) => moreUsers !== null);
   const room = ({ moreUsers, isAtLimit }: PolicySizing): string =>
     `${moreUsers ?? '-'}${isAtLimit ? ' or more' : ''}`;
   return [
@@ -221,12 +239,12 @@ function tablesOf({ policies, variations, hosts, isBatch }: SiteCapacityReport):
         'policy',
         ...columns,
         ...(isBatch ? [] : ['variables lost']),
-        `more users on ${pluralize(hosts, 'server')}`,
+        ...(hasRoom ? [`more users on ${pluralize(hosts, 'server')}`] : []),
       ],
       rows: policies.map((each) => [
         ...cells(each),
         ...(isBatch ? [] : [pluralize(each.stateLosses, 'time')]),
-        room(each),
+        ...(hasRoom ? [room(each)] : []),
       ]),
     },
     {

@@ -10,7 +10,13 @@ import type { Trace } from '../../traces/native/trace.ts';
 import { findFewestHosts } from './plan-hosts.ts';
 import { findLargestFittingCount } from './plan-users.ts';
 import { type CapacitySearchTask, runSearches, type SearchOptions } from './search-runner.ts';
-import { isTargetMet, parseTarget, type ServiceLevelTarget } from './service-level-target.ts';
+import {
+  isTargetMet,
+  type MissedRule,
+  missedRuleOf,
+  parseTarget,
+  type ServiceLevelTarget,
+} from './service-level-target.ts';
 import {
   type FixedCluster,
   fixedConfig,
@@ -82,6 +88,8 @@ export interface PolicySizing extends ClusterSizing {
    * first policy has it; null if those servers cannot run some job.
    */
   readonly todayDailyWaitMinutes?: number | null;
+  /** the rule that the site's current servers miss, if any; only the first policy has it */
+  readonly todayMissedRule?: MissedRule | undefined;
 }
 
 /** The result of `planSite`: the servers needed under each policy and under changed assumptions. */
@@ -163,7 +171,7 @@ export const SITE_SIZING_SEARCH_TASK: CapacitySearchTask<SiteSearch, ClusterSizi
       const trials = new Trials({ ...search, policy }, search, signal);
       if (search.variation !== undefined) return size(search.variation.name, search, trials);
       const room = await roomForUsers(search, trials);
-      const today = search.isMain && { todayDailyWaitMinutes: await waitToday(search, trials) };
+      const today = search.isMain && (await resultsToday(search, trials));
       return { ...(await size(policy.name, search, trials)), ...room, ...today };
     },
   };
@@ -275,10 +283,16 @@ function worstOf(summaries: readonly RunSummary[], column: string): number {
   return summaries.reduce((max, summary) => Math.max(max, Number(summary[column])), 0);
 }
 
-async function waitToday({ hosts }: SiteSearch, trials: Trials): Promise<number | null> {
+async function resultsToday(
+  { hosts, target }: SiteSearch,
+  trials: Trials,
+): Promise<Pick<PolicySizing, 'todayDailyWaitMinutes' | 'todayMissedRule'>> {
   const summaries = await trials.all(hosts);
-  if (summaries.length === 0) return null;
-  return Math.max(...summaries.map((each) => dailyWaitOrLostMinutes(each)));
+  const minutes = summaries.map((each) => dailyWaitOrLostMinutes(each));
+  return {
+    todayDailyWaitMinutes: minutes.length === 0 ? null : Math.max(...minutes),
+    todayMissedRule: summaries.map((each) => missedRuleOf(target, each)).find(Boolean),
+  };
 }
 
 async function roomForUsers(

@@ -17,13 +17,21 @@ const MIN_IN_TAIL = 10;
 export function smallWorkloadWarning(
   { notebooks, cells, ms }: { notebooks: number; cells: number; ms: number },
   { measure }: Pick<ServiceLevelTarget, 'measure'>,
+  unit: 'job' | 'cell' = 'cell',
 ): string {
-  const percentile = Number(`0.${/\.p(\d+)$/.exec(measure)?.[1] ?? 5}`);
-  const minCells = Math.round(MIN_IN_TAIL / (1 - percentile));
+  const digits = /\.p(\d+)$/.exec(measure)?.[1];
+  const tailShare = 1 - Number(`0.${digits ?? 5}`);
+  const minCells = Math.max(
+    Math.round(MIN_IN_TAIL / tailShare),
+    unit === 'job' ? MIN_NOTEBOOKS : 0,
+  );
+  const purpose = digits ? ` to measure the slowest ${Number((100 * tailShare).toFixed(1))} %` : '';
   const lacks = [
     ms < MIN_MS ? `a week, not ${formatDuration(ms)}` : '',
-    notebooks < MIN_NOTEBOOKS ? `${MIN_NOTEBOOKS} notebooks, not ${notebooks}` : '',
-    cells < minCells ? `${minCells} cells for ${measure}, not ${cells}` : '',
+    unit === 'cell' && notebooks < MIN_NOTEBOOKS
+      ? `${MIN_NOTEBOOKS} notebooks, not ${notebooks}`
+      : '',
+    cells < minCells ? `${minCells} ${unit}s${purpose}, not ${cells}` : '',
   ].filter(Boolean);
   if (lacks.length === 0) return '';
   return `the record is too small to size a cluster. It takes at least ${lacks.join('; ')}.`;

@@ -98,6 +98,9 @@ function barMarks(
   heads: readonly { readonly group: string; readonly y: number }[],
 ): Plot.Markish[] {
   const bounded = bars.filter(({ value }) => Number.isFinite(value.low));
+  // `formatThreeDigits` abbreviates from 100,000 on. If one bar is that long, abbreviate all.
+  const isAbbreviated = bars.some(({ value }) => Math.abs(value.mean) >= 1e5);
+  const format = isAbbreviated ? formatTickNumber : formatThreeDigits;
   const middle = (bar: Bar) => bar.top + BAR / 2;
   return [
     Plot.rect([...bars], {
@@ -118,7 +121,7 @@ function barMarks(
     Plot.text([...bars], {
       x: (bar: Bar) => Math.max(0, bar.value.mean, bar.value.high || 0),
       y: middle,
-      text: (bar: Bar) => formatThreeDigits(bar.value.mean),
+      text: (bar: Bar) => format(bar.value.mean),
       textAnchor: 'start',
       dx: 5,
       fontSize: 11,

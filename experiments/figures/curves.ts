@@ -22,6 +22,21 @@ export interface CurveAxis {
   readonly log?: boolean;
 }
 
+const AXIS_WIDTH_PX = 250;
+
+function sortedXsOf(panels: readonly CurvePanelData[]): number[] {
+  return [...new Set(panels.flatMap(({ values }) => values.map(({ x }) => x)))].sort(
+    (a, b) => a - b,
+  );
+}
+
+/** Whether a logarithmic axis has room to label more of the measured values than a linear one. */
+export function isLogAxisClearer(panels: readonly CurvePanelData[]): boolean {
+  const xs = sortedXsOf(panels);
+  const labelCount = (places: number[]): number => spacedTicks(places, AXIS_WIDTH_PX).length;
+  return xs[0]! > 0 && labelCount(xs.map(Math.log2)) > labelCount(xs);
+}
+
 /**
  * Plots metrics against a numeric parameter such as cluster size: one panel per metric, and one
  * line with confidence intervals per policy.
@@ -34,10 +49,9 @@ export function curvesFigure(
   measures: readonly CurvePanelData[],
 ): Figure {
   const place = (x: number) => (axis.log ? Math.log2(x) : x);
-  const xs = [...new Set(measures.flatMap((m) => m.values.map((v) => v.x)))].sort((a, b) => a - b);
   const x = {
     label: axis.label,
-    ticks: spacedTicks(xs.map(place), 250),
+    ticks: spacedTicks(sortedXsOf(measures).map(place), AXIS_WIDTH_PX),
     tickFormat: (tick: number) =>
       formatThreeDigits(axis.log ? Math.round(2 ** tick * 1e6) / 1e6 : tick),
     inset: 14,

@@ -1,5 +1,5 @@
 export { type BarPanelData, type BarValue, barsFigure } from './bars.ts';
-export { type CurvePanelData, type CurveValue, curvesFigure } from './curves.ts';
+export { type CurvePanelData, type CurveValue, curvesFigure, isLogAxisClearer } from './curves.ts';
 export { completionTimeFigure, delayFigure } from './distributions.ts';
 export { distinctValueFormatter, durationLabel, formatThreeDigits } from './drawing/numbers.ts';
 export {

@@ -5,12 +5,11 @@ import { NbosError } from '../../core/errors.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import type { ReportName } from '../../core/record/columns.ts';
 import {
-  buildRunConfig,
   type ResolvedPolicy,
   resolvePolicy,
   validateAndGuardPolicy,
 } from '../../sim/policy-file.ts';
-import { mergeOptions } from '../../sim/run-config.ts';
+import { buildRequestedRunConfig, mergeOptions } from '../../sim/run-config.ts';
 import { countMatrixRuns, type Matrix, type MatrixPoint, matrixPoints } from './matrix.ts';
 import { sourceCodeHash } from './source-code-hash.ts';
 import { canonicalJson, type TraceSpec, traceIdentity } from './trace-source.ts';
@@ -94,7 +93,7 @@ async function planRun(point: MatrixPoint, resolved: ResolvedPolicy): Promise<Pl
   const options = mergeOptions(...layersOf(point), { seed });
   let config: Config;
   try {
-    config = buildRunConfig(resolved.policy, options);
+    config = buildRequestedRunConfig(resolved.policy, options);
   } catch (error) {
     if (!(error instanceof NbosError)) throw error;
     throw new NbosError(error.code, `${title}: ${error.message}`, error.hint);

@@ -1,5 +1,10 @@
 import { type Measure, measureNamed } from '../../sim/record/measures.ts';
-import { type CurvePanelData, curvesFigure, type Figure } from '../figures/index.ts';
+import {
+  type CurvePanelData,
+  curvesFigure,
+  type Figure,
+  isLogAxisClearer,
+} from '../figures/index.ts';
 import { labelWithoutRate } from '../matrix/matrix.ts';
 import type { ResultRow } from '../store/result-row.ts';
 import {
@@ -8,15 +13,11 @@ import {
   measureGroup,
   type SeedGroup,
 } from './comparison.ts';
+import { timeUnitFor } from './time-unit.ts';
 
 const PANELS = { delay_mean_ms: 'Mean wait', delay_p95_ms: 'Wait, 95th percentile' };
-const TIME_UNITS = [
-  { unit: 'hours', ms: 3_600_000 },
-  { unit: 'minutes', ms: 60_000 },
-  { unit: 'seconds', ms: 1_000 },
-] as const;
 const CAPTION =
-  'The time from the submission of a cell or job until it starts. Points are means over seeds, and vertical lines their 95 % confidence intervals. The policies are drawn slightly apart at each rate.';
+  'The time from the submission of a cell or job until it first starts, without later suspensions. Points are means over seeds, and vertical lines their 95 % confidence intervals. The policies are drawn slightly apart at each rate.';
 
 /** The figure of waiting against the arrival rate, or none if no trace was run at several rates. */
 export function arrivalRateFigures(rows: readonly ResultRow[]): Figure[] {
@@ -31,7 +32,11 @@ export function arrivalRateFigures(rows: readonly ResultRow[]): Figure[] {
       panelOf(swept.length > 1 ? `${title}: ${setting}` : title, measureNamed(name), groups),
     ),
   );
-  const axis = { label: "Arrival rate, as a multiple of the trace's" };
+  const log = isLogAxisClearer(panels);
+  const axis = {
+    label: `Arrival rate, as a multiple of the trace's${log ? ' (log scale)' : ''}`,
+    log,
+  };
   return [curvesFigure('load', 'Waiting against load', CAPTION, axis, panels)];
 }
 
@@ -42,12 +47,11 @@ function rateOf({ rows }: SeedGroup): number {
 function panelOf(title: string, measure: Measure, groups: readonly SeedGroup[]): CurvePanelData {
   const partner = createBaselineLookup(groups.flatMap(({ rows }) => rows));
   const waits = groups.map((group) => measureGroup(group, measure, partner).value);
-  const longestMs = Math.max(...waits.map(({ mean }) => mean || 0));
-  const { unit, ms } = TIME_UNITS.find((each) => longestMs >= 2 * each.ms) ?? TIME_UNITS[2];
-  const values = groups.map((group, at) => {
-    const { mean, low, high, count } = waits[at]!;
-    const value = { mean: mean / ms, low: low / ms, high: high / ms, count };
-    return { policy: group.policy, x: rateOf(group), value };
-  });
+  const { unit, scale } = timeUnitFor(waits);
+  const values = groups.map((group, at) => ({
+    policy: group.policy,
+    x: rateOf(group),
+    value: scale(waits[at]!),
+  }));
   return { title, unit, values };
 }

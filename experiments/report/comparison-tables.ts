@@ -75,6 +75,8 @@ export const HEADLINE_MEASURES: ReadonlySet<string> = new Set([
   'state_losses',
   'delay_p50_ms',
   'delay_p99_ms',
+  'job_wait_mean_ms',
+  'wait_max_ms',
   'over_5s_share',
   'waited_hours',
 ]);
@@ -162,17 +164,41 @@ const MAX_REMARKS = 8;
 
 /**
  * Sentences about the policies that finished work late or not at all. With several comparisons,
- * each sentence names its trace, cluster or options.
+ * each sentence names its trace, cluster or options. Of the policies that could not keep up with
+ * the trace, only the worst case is quoted.
  */
 export function unfinishedWorkRemarks(comparisons: readonly Comparison[]): string[] {
-  const remarks = comparisons.flatMap((comparison) => {
+  const all = comparisons.flatMap((comparison) => {
     const setting = comparisonLabel(comparison, comparisons);
     const about = setting === '' ? '' : `${setting}: `;
-    return comparison.policies.flatMap((policy) => policy.remarks.map((r) => `${about}${r}.`));
+    return comparison.policies.flatMap(({ policy, remarks, lateness }) =>
+      remarks.map((text) => ({
+        policy,
+        text: `${about}${text}.`,
+        severity: text === lateness?.remark ? lateness.severity : undefined,
+      })),
+    );
   });
+  const late = all.filter(({ severity }) => severity !== undefined);
+  const [worst] = late.toSorted((a, b) => b.severity! - a.severity!);
+  const remarks = [
+    ...(worst === undefined ? [] : [worst.text + latePoliciesText(late, comparisons.length)]),
+    ...all.filter(({ severity }) => severity === undefined).map(({ text }) => text),
+  ];
   const left = remarks.length - MAX_REMARKS;
   if (left <= 1) return remarks;
   return [...remarks.slice(0, MAX_REMARKS), `${left} more remarks like these: intervals.csv.`];
+}
+
+/** Says which policies fell behind the trace, and in how many settings; '' for a single case. */
+function latePoliciesText(late: readonly { policy: string }[], settings: number): string {
+  if (late.length < 2) return '';
+  const parts = Array.from(
+    Map.groupBy(late, ({ policy }) => policy),
+    ([policy, { length }]) => (settings > 1 ? `${policy} in ${length}` : policy),
+  );
+  const list = new Intl.ListFormat('en-GB').format(parts);
+  return ` That is the worst case. Work ended late under ${list}${settings > 1 ? ` of the ${settings} settings` : ''}.`;
 }
 
 /**
@@ -211,6 +237,10 @@ export function comparisonFootnotes({ policies, baseline, seeds, varies }: Compa
   )
     notes.push(
       'Minutes per user and day add up the waits of all cells that a user submitted in a day, so they can exceed a day.',
+    );
+  if (policies.some((policy) => findComparedMeasure(policy, 'suspended_hours').max > 0))
+    notes.push(
+      'A delay ends at the first start, so its mean and percentiles leave out the time in suspension. The longest wait, the mean wait of a job and the minutes per user include that time.',
     );
   if (seeds > 1)
     notes.push(

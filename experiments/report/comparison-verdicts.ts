@@ -8,6 +8,8 @@ const COMPARED = {
   p99DelayMs: 'delay_p99_ms',
   meanTctMs: 'tct_mean_ms',
   p99TctMs: 'tct_p99_ms',
+  meanJobWaitMs: 'job_wait_mean_ms',
+  longestWaitMs: 'wait_max_ms',
   dailyLostMinutes: 'daily_lost_minutes',
   worstUserDailyLostMinutes: 'worst_user_daily_lost_minutes',
 } as const;
@@ -42,6 +44,10 @@ export interface Verdict {
   readonly p99DelayMs?: number;
   readonly meanTctMs?: number;
   readonly p99TctMs?: number;
+  /** suspensions included; a number only if the work consists of batch jobs */
+  readonly meanJobWaitMs?: number;
+  /** the longest wait of one cell, suspensions included; absent in older reports */
+  readonly longestWaitMs?: number;
   /** minutes waited per user and day, suspension included; absent in older reports */
   readonly dailyWaitMinutes?: number;
   readonly worstUserDailyWaitMinutes?: number;
@@ -54,6 +60,8 @@ export interface Verdict {
   readonly stateLosses?: number;
   /** absent in older reports */
   readonly seeds?: number;
+  /** true for a run of `nbos simulate` or `nbos step`, which cannot run several seeds */
+  readonly isSingleRun?: boolean;
   /**
    * For each field, the policies from which this one cannot be told apart: the 95 % interval of
    * their difference includes zero. Absent in older reports.
@@ -83,6 +91,8 @@ export function verdictsOf(comparisons: readonly Comparison[]): Verdict[] {
       p99DelayMs: findComparedMeasure(compared, 'delay_p99_ms').value.mean,
       meanTctMs: findComparedMeasure(compared, 'tct_mean_ms').value.mean,
       p99TctMs: findComparedMeasure(compared, 'tct_p99_ms').value.mean,
+      meanJobWaitMs: findComparedMeasure(compared, 'job_wait_mean_ms').value.mean,
+      longestWaitMs: findComparedMeasure(compared, 'wait_max_ms').value.mean,
       dailyWaitMinutes: findComparedMeasure(compared, 'daily_wait_minutes').value.mean,
       worstUserDailyWaitMinutes: findComparedMeasure(compared, 'worst_user_daily_wait_minutes')
         .value.mean,

@@ -139,6 +139,8 @@ export interface ComparedPolicy {
   readonly shortfall: string;
   /** sentences for the report about cells that this policy finished late or not at all */
   readonly remarks: readonly string[];
+  /** the one of `remarks` that says that the policy could not keep up, and a rank of how badly */
+  readonly lateness?: { readonly remark: string; readonly severity: number };
   /**
    * Whether this policy completed the same amount of work as the baseline policy, with every seed.
    */
@@ -224,7 +226,10 @@ const SEVERITY: Record<WorkRemark['kind'], (run: RunSummary) => number> = {
   undone: (run) => -summaryValue(run, 'completed') / summaryValue(run, 'cells'),
 };
 
-function remarksOf({ policy, rows }: SeedGroup): Pick<ComparedPolicy, 'shortfall' | 'remarks'> {
+function remarksOf({
+  policy,
+  rows,
+}: SeedGroup): Pick<ComparedPolicy, 'shortfall' | 'remarks' | 'lateness'> {
   const found = rows.flatMap(({ seed, summary }) =>
     workRemarks(summary).map((remark) => ({
       ...remark,
@@ -232,15 +237,21 @@ function remarksOf({ policy, rows }: SeedGroup): Pick<ComparedPolicy, 'shortfall
       severity: SEVERITY[remark.kind](summary),
     })),
   );
-  const remarks = grouped(found, ({ kind }) => kind).map((alike) => {
-    const { text, seed } = alike.reduce((a, b) => (b.severity > a.severity ? b : a));
-    if (rows.length === 1) return `${policy} ${text}`;
-    return `${policy} ${text} (seed ${seed}, the worst; ${alike.length} of ${rows.length} seeds are affected)`;
+  const worst = grouped(found, ({ kind }) => kind).map((alike) => {
+    const { kind, text, seed, severity } = alike.reduce((a, b) =>
+      b.severity > a.severity ? b : a,
+    );
+    const ofSeeds = ` (seed ${seed}, the worst; ${alike.length} of ${rows.length} seeds are affected)`;
+    return { kind, severity, remark: `${policy} ${text}${rows.length === 1 ? '' : ofSeeds}` };
   });
+  const late = worst.find(({ kind }) => kind === 'late');
   const seeds = new Set(found.map(({ seed }) => seed)).size;
-  if (seeds > 0 && rows.length > 1)
-    return { shortfall: `no, in ${seeds} of ${rows.length} seeds`, remarks };
-  return { shortfall: found[0]?.short ?? '', remarks };
+  const isOfSeeds = seeds > 0 && rows.length > 1;
+  return {
+    shortfall: isOfSeeds ? `no, in ${seeds} of ${rows.length} seeds` : (found[0]?.short ?? ''),
+    remarks: worst.map(({ remark }) => remark),
+    ...(late && { lateness: { remark: late.remark, severity: late.severity } }),
+  };
 }
 
 /**

@@ -24,6 +24,7 @@ import { comparisonLabel, verdictsOf } from './comparison-verdicts.ts';
 import type { Findings, ResultTable } from './findings.ts';
 import { policyFigures, rowsOfFirstSetting } from './run-figures.ts';
 import { summarizeVerdicts } from './summary-text.ts';
+import { timeUnitFor } from './time-unit.ts';
 
 const BARS = ['paid_gpu_hours', 'delay_p50_ms', 'delay_p99_ms', 'immediate_share'] as const;
 const MAX_GROUPS_IN_BARS = 8;
@@ -178,14 +179,16 @@ function settingBars(rows: readonly ResultRow[], comparisons: readonly Compariso
     'Each group is one trace, cluster and set of options. Bars are means over seeds, lines their 95 % confidence intervals.',
     BARS.map(measureNamed)
       .map((measure): BarPanelData => {
-        const { title, unit, scale } = measureDisplayFormat(measure);
+        const values = groups.map((group) => measureGroup(group, measure, partner).value);
+        const { unit, scale } =
+          unitOf(measure.name) === 'ms' ? timeUnitFor(values) : measureDisplayFormat(measure);
         return {
-          title,
+          title: measure.label,
           unit,
-          values: groups.map((group) => ({
+          values: groups.map((group, at) => ({
             group: comparisonLabel(group, comparisons),
             policy: group.policy,
-            value: scale(measureGroup(group, measure, partner).value),
+            value: scale(values[at]!),
           })),
         };
       })

@@ -10,12 +10,22 @@ const NOTICED_MS = 10_000;
 /** With one seed, no interval rules out chance, so a time must also be longer by this factor. */
 const ONE_SEED_FACTOR = 1.25;
 
+type WorkUnit = 'job' | 'cell';
+
+/** What sentences call one piece of the compared work. */
+export function workUnitOf(verdicts: readonly Verdict[]): WorkUnit {
+  return verdicts.every(({ meanJobWaitMs }) => Number.isFinite(meanJobWaitMs)) ? 'job' : 'cell';
+}
+
 /** The words with which a sentence quotes each time of a verdict. */
 export const TIME_PHRASES = {
-  medianDelayMs: 'half of the cells started within',
-  p99DelayMs: '99 % of the cells started within',
-  meanTctMs: 'a cell was answered on average after',
-  p99TctMs: '99 % of the cells were answered within',
+  medianDelayMs: (unit: WorkUnit) => `half of the ${unit}s started within`,
+  p99DelayMs: (unit: WorkUnit) => `99 % of the ${unit}s started within`,
+  meanTctMs: (unit: WorkUnit) =>
+    `a ${unit} ${unit === 'job' ? 'ended' : 'was answered'} on average after`,
+  p99TctMs: (unit: WorkUnit) =>
+    `99 % of the ${unit}s ${unit === 'job' ? 'ended' : 'were answered'} within`,
+  longestWaitMs: () => 'the longest wait was',
 } as const;
 
 type TimeField = keyof typeof TIME_PHRASES;
@@ -55,13 +65,29 @@ export function costInGpuHours(own: Verdict): string {
 }
 
 /**
- * Names the time, in any setting, that a policy has made longer than the baseline's by the largest
- * ratio. Differences that may be chance do not count.
+ * Names the times that a policy has made longer than the baseline's. The longest wait has its own
+ * place, because no percentile shows one starved cell.
  */
 export function costInWaiting(policy: string, all: readonly Verdict[]): string {
+  const costs = [
+    largestIncrease(policy, ['medianDelayMs', 'p99DelayMs', 'meanTctMs', 'p99TctMs'], all),
+    largestIncrease(policy, ['longestWaitMs'], all),
+  ].filter(Boolean);
+  return costs.length === 0 ? '' : ` But under ${policy}, ${costs.join(', and ')}.`;
+}
+
+/**
+ * Words the time among `fields` that exceeds the baseline's by the largest ratio, in any setting.
+ * Differences that may be chance do not count.
+ */
+function largestIncrease(
+  policy: string,
+  fields: readonly TimeField[],
+  all: readonly Verdict[],
+): string {
   const settings = all.filter((each) => each.policy === policy);
   const costs = settings.flatMap((own) =>
-    (Object.keys(TIME_PHRASES) as TimeField[]).flatMap((field) => {
+    fields.flatMap((field) => {
       const ms = own[field] ?? Number.NaN;
       const baseMs = baselineOf(own, all)?.[field] ?? Number.NaN;
       const factor = (own.seeds ?? 1) > 1 ? 1 + NOTICED_SHARE : ONE_SEED_FACTOR;
@@ -80,5 +106,5 @@ export function costInWaiting(policy: string, all: readonly Verdict[]): string {
   const count = costs.filter((each) => each.field === field).length;
   const often = count > 1 ? `; longer in ${count} of ${settings.length} settings` : '';
   const where = setting && ` (${setting}${often})`;
-  return ` But under ${policy}, ${TIME_PHRASES[field]} ${time(ms)}, against ${time(baseMs)}${where}.`;
+  return `${TIME_PHRASES[field](workUnitOf(all))} ${time(ms)}, against ${time(baseMs)}${where}`;
 }

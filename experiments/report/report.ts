@@ -101,7 +101,7 @@ async function writeRunsReport(
   removeRunFigures(folder);
   return writeReportPageFiles(folder, {
     title: `${rows.map(({ policy }) => policy.label).join(', ')} on ${trace.label}`,
-    verdicts,
+    verdicts: verdicts.map((each) => ({ ...each, isSingleRun: comparison === undefined })),
     remarks: [
       ...(await outdatedRunWarnings(rows.map((row) => row.folder))),
       ...(comparison?.remarks ?? []),

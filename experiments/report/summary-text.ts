@@ -1,15 +1,25 @@
 import { minutesText } from '../../sim/record/measures.ts';
 import { distinctValueFormatter, durationLabel, formatThreeDigits } from '../figures/index.ts';
 import type { ComparedField, Verdict } from './comparison-verdicts.ts';
-import { acrossSettings, costInGpuHours, costInWaiting, TIME_PHRASES } from './headline-context.ts';
+import {
+  acrossSettings,
+  costInGpuHours,
+  costInWaiting,
+  TIME_PHRASES,
+  workUnitOf,
+} from './headline-context.ts';
 
 /**
  * With more policies than this, the report's opening sentences name only the best or worst ones.
  */
 const MAX_NAMED = 5;
 
-const ONE_SEED =
-  'One seed gives no interval, so a difference may be chance. Add --seeds 5 --resample to find out.';
+function oneSeedCaveat({ isSingleRun }: Verdict): string {
+  const advice = isSingleRun
+    ? 'Repeat the runs with another --seed, or on another period of your log,'
+    : 'Add --seeds 5 --resample';
+  return `One seed gives no interval, so a difference may be chance. ${advice} to find out.`;
+}
 
 /** The plain-language summary at the top of a report. */
 export interface ReportSummary {
@@ -64,8 +74,9 @@ export function summarizeVerdicts(verdicts: readonly Verdict[]): ReportSummary {
   for (const { policy } of comparable) unlike.delete(policy);
   const delays = rangesOf(mine, ({ medianDelayMs }) => medianDelayMs);
   const seers = new Set(mine.filter(({ knowsFuture }) => knowsFuture).map(({ policy }) => policy));
+  const unit = workUnitOf(mine);
   const leading = [
-    ...dailyWaits(mostTellingSetting(mine), mine),
+    ...meanLoss(LOSSES[unit], mine),
     ...(againstCulling(mine) ?? largestDifference(mine)),
   ];
   const saver = leading.length === 0 ? saved.find(({ high }) => high > 0) : undefined;
@@ -75,21 +86,18 @@ export function summarizeVerdicts(verdicts: readonly Verdict[]): ReportSummary {
     ...(others.length === 0 && mine.length === 1 ? [hoursSentence(mine[0]!)] : []),
     ...(saved.length > 0 ? [savedSentence(saved, baseline!) + cost] : []),
     ...(tied.size > 0 ? [`In GPU-hours, ${baseline} ties with ${joined([...tied])}.`] : []),
-    ...(delays.length > 0 ? [delaySentence(delays) + delayTies(mine)] : []),
+    ...(delays.length > 0 ? [delaySentence(delays, unit) + delayTies(mine)] : []),
   ];
   const caveats = [
-    ...(others.length > 0 && mine[0]!.seeds === 1 ? [ONE_SEED] : []),
+    ...(others.length > 0 && mine[0]!.seeds === 1 ? [oneSeedCaveat(mine[0]!)] : []),
     ...about(unlike, `did not do the same work as ${baseline}: do not compare GPU-hours.`),
     ...about(
       seers,
-      "knew each cell's run time or peak memory in advance, which no live system does.",
+      `knew each ${unit}'s run time or peak memory in advance, which no live system does.`,
     ),
   ];
   return { findings, caveats, setting: leading[0]?.setting };
 }
-
-/** A smaller difference in the minutes waited per user and day does not lead a report. */
-const NOTICED_MINUTES = 5;
 
 const MINUTES_A_DAY = 1_440;
 
@@ -121,13 +129,50 @@ function bestBeside(
     : ` ${best.policy} did best, with ${form(of(best))}.`;
 }
 
+/** The mean loss of time with which a report opens. */
+interface Loss {
+  readonly field: ComparedField;
+  /** follows "In", in a sentence on a tie */
+  readonly name: string;
+  readonly of: (each: Verdict) => number;
+  /** a smaller difference does not lead a report */
+  readonly noticed: number;
+  readonly form: Form;
+  /** words the losses of a policy and the baseline, as in "a job waited 2 h, against 5 h" */
+  readonly compare: (own: Verdict, base: Verdict) => string;
+}
+
+/** Logs of batch jobs often name no users, so their loss is counted by job. */
+const LOSSES = {
+  cell: {
+    field: 'dailyLostMinutes',
+    name: 'the time that users lose',
+    of: lostMinutes,
+    noticed: 5,
+    form: inMinutes,
+    compare: lostMinutesText,
+  },
+  job: {
+    field: 'meanJobWaitMs',
+    name: 'the mean wait of jobs',
+    of: ({ meanJobWaitMs }) => meanJobWaitMs!,
+    noticed: 60_000,
+    form: (ms) => durationLabel(ms / 1000, 2),
+    compare(own, base) {
+      const times = [own.meanJobWaitMs!, base.meanJobWaitMs!];
+      const [ownTime, baseTime] = times.map(timeForm(times));
+      return `jobs waited ${ownTime} on average, against ${baseTime}`;
+    },
+  },
+} satisfies Record<string, Loss>;
+
 /** The verdicts of the setting in which a policy differs most from the baseline, beyond chance. */
-function mostTellingSetting(verdicts: readonly Verdict[]): Verdict[] {
+function mostTellingSetting({ field, of }: Loss, verdicts: readonly Verdict[]): Verdict[] {
   const baseOf = ({ setting }: Verdict): Verdict => verdicts.find((v) => v.setting === setting)!;
   const gapOf = (each: Verdict): number => {
     const base = baseOf(each);
-    const isShown = each.isSameWork && !ties(each, base, 'dailyLostMinutes');
-    return (isShown && Math.abs(lostMinutes(each) - lostMinutes(base))) || 0;
+    const isShown = each.isSameWork && !ties(each, base, field);
+    return (isShown && Math.abs(of(each) - of(base))) || 0;
   };
   const [widest] = verdicts.toSorted((a, b) => gapOf(b) - gapOf(a));
   return verdicts.filter(({ setting }) => setting === widest?.setting);
@@ -138,34 +183,10 @@ function lostMinutes(each: Verdict): number {
   return each.dailyLostMinutes || (each.dailyWaitMinutes ?? Number.NaN);
 }
 
-/**
- * Returns a sentence on the minutes lost, if the means differ noticeably. It compares the best
- * policy with the baseline or, if the baseline is best, with the next policy.
- */
-function dailyWaits(verdicts: readonly Verdict[], all: readonly Verdict[]): Lead[] {
-  const [base, next] = verdicts;
-  if (base === undefined || next?.setting !== base.setting) return [];
+function lostMinutesText(own: Verdict, base: Verdict): string {
   const worst = (each: Verdict): string =>
     minutesText(each.worstUserDailyLostMinutes || each.worstUserDailyWaitMinutes!);
-  const best = bestOf(verdicts, base.setting, lostMinutes);
-  const isBestAhead = lostMinutes(base) - lostMinutes(best) >= NOTICED_MINUTES;
-  const own = isBestAhead ? best : next;
-  if (!(Math.abs(lostMinutes(own) - lostMinutes(base)) >= NOTICED_MINUTES)) return [];
-  const { setting } = base;
-  const where = setting && ` (${setting})`;
   const [ownMinutes, baseMinutes] = [own, base].map((each) => minutesText(lostMinutes(each)));
-  const across = acrossSettings(own, 'dailyLostMinutes', all);
-  const tiedWithBest = best.ties?.dailyLostMinutes ?? [];
-  if (ties(own, base, 'dailyLostMinutes')) {
-    const isBestInTie = tiedWithBest.includes(own === best ? base.policy : own.policy);
-    const rivals = isBestInTie ? tiedWithBest : [own.policy];
-    const first = isBestInTie ? best : base;
-    const rest = isBestInTie
-      ? ''
-      : bestBeside(verdicts, [own, base], 'dailyLostMinutes', inMinutes);
-    const text = `In the time that users lose, ${first.policy} ties with ${joined(rivals)}${where}: over ${base.seeds} seeds, the differences between their means may be chance.`;
-    return [{ text, setting, favours: own.policy, context: rest + across }];
-  }
   // Cells of one user can wait side by side and for days, so their waits can exceed a day.
   const isSummed = Math.max(lostMinutes(own), lostMinutes(base)) > MINUTES_A_DAY;
   const loss = isSummed
@@ -174,12 +195,40 @@ function dailyWaits(verdicts: readonly Verdict[], all: readonly Verdict[]): Lead
   const [ownWorst, baseWorst] = ties(own, base, 'worstUserDailyLostMinutes')
     ? ['', '']
     : [` and the worst-off user ${worst(own)}`, ` and ${worst(base)}`];
+  return `${loss}${ownWorst}, against ${baseMinutes}${baseWorst}`;
+}
+
+/**
+ * Returns a sentence on the time lost, if the means differ noticeably. It compares the best policy
+ * with the baseline or, if the baseline is best, with the next policy.
+ */
+function meanLoss(loss: Loss, all: readonly Verdict[]): Lead[] {
+  const { field, of, noticed, form } = loss;
+  const verdicts = mostTellingSetting(loss, all);
+  const [base, next] = verdicts;
+  if (base === undefined || next?.setting !== base.setting) return [];
+  const best = bestOf(verdicts, base.setting, of);
+  const isBestAhead = of(base) - of(best) >= noticed;
+  const own = isBestAhead ? best : next;
+  if (!(Math.abs(of(own) - of(base)) >= noticed)) return [];
+  const { setting } = base;
+  const where = setting && ` (${setting})`;
+  const across = acrossSettings(own, field, all);
+  const tiedWithBest = best.ties?.[field] ?? [];
+  if (ties(own, base, field)) {
+    const isBestInTie = tiedWithBest.includes(own === best ? base.policy : own.policy);
+    const rivals = isBestInTie ? tiedWithBest : [own.policy];
+    const first = isBestInTie ? best : base;
+    const rest = isBestInTie ? '' : bestBeside(verdicts, [own, base], field, form);
+    const text = `In ${loss.name}, ${first.policy} ties with ${joined(rivals)}${where}: over ${base.seeds} seeds, the differences between their means may be chance.`;
+    return [{ text, setting, favours: own.policy, context: rest + across }];
+  }
   const rest =
     own === best && tiedWithBest.length > 0
       ? ` ${own.policy} ties with ${joined(tiedWithBest)}.`
-      : bestBeside(verdicts, [own, base], 'dailyLostMinutes', inMinutes);
-  const text = `Under ${own.policy}, ${loss}${ownWorst}, against ${baseMinutes}${baseWorst} under ${base.policy}${where}.${isBestAhead ? costInGpuHours(own) : ''}`;
-  const favours = lostMinutes(own) < lostMinutes(base) ? own.policy : undefined;
+      : bestBeside(verdicts, [own, base], field, form);
+  const text = `Under ${own.policy}, ${loss.compare(own, base)} under ${base.policy}${where}.${isBestAhead ? costInGpuHours(own) : ''}`;
+  const favours = of(own) < of(base) ? own.policy : undefined;
   return [{ text, setting, favours, context: rest + across }];
 }
 
@@ -237,7 +286,8 @@ function timeGap(own: Verdict, other: Verdict): Gap | undefined {
     if (!(Math.abs(size) > toBeat) || ties(own, other, name)) continue;
     toBeat = Math.abs(size);
     const time = timeForm([a, b]);
-    largest = { field: name, size, text: `${TIME_PHRASES[name]} ${time(a)}, against ${time(b)}` };
+    const phrase = TIME_PHRASES[name](workUnitOf([own, other]));
+    largest = { field: name, size, text: `${phrase} ${time(a)}, against ${time(b)}` };
   }
   return largest;
 }
@@ -313,9 +363,10 @@ function percentForm(ranges: readonly Range[]): Form {
   );
 }
 
-function hoursSentence({ policy, gpuHours, utilization }: Verdict): string {
+function hoursSentence(verdict: Verdict): string {
+  const { policy, gpuHours, utilization } = verdict;
   const share = Math.round(100 * utilization);
-  return `${policy} needed ${formatThreeDigits(gpuHours)} GPU-hours, and cells ran in ${share} % of them.`;
+  return `${policy} needed ${formatThreeDigits(gpuHours)} GPU-hours, and ${workUnitOf([verdict])}s ran in ${share} % of them.`;
 }
 
 interface Range {
@@ -373,8 +424,8 @@ function fewer({ low, high }: Range, percent: Form): string {
   return from === to ? `${to} % ${word}` : `${from} to ${to} % ${word}`;
 }
 
-function delaySentence(delays: readonly Range[]): string {
-  const start = 'Half of the cells started within';
+function delaySentence(delays: readonly Range[], unit: string): string {
+  const start = `Half of the ${unit}s started within`;
   const named =
     delays.length > MAX_NAMED
       ? [

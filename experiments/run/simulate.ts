@@ -1,5 +1,6 @@
 import type { Policy } from '../../core/policies/policy.ts';
-import { buildRunConfig, resolvePolicy, validateAndGuardPolicy } from '../../sim/policy-file.ts';
+import { resolvePolicy, validateAndGuardPolicy } from '../../sim/policy-file.ts';
+import { buildRequestedRunConfig } from '../../sim/run-config.ts';
 import {
   type RunResult,
   type SimulateOptions,
@@ -34,6 +35,6 @@ export async function simulate(request: SimulateRequest): Promise<RunResult> {
   return simulateRun({
     ...rest,
     policy,
-    config: buildRunConfig(policy, chosen),
+    config: buildRequestedRunConfig(policy, chosen),
   });
 }

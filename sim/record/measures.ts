@@ -66,6 +66,16 @@ export function dailyWaitOrLostMinutes(summary: RunSummary, of: '' | 'worst_user
 }
 
 /**
+ * The mean wait, suspensions included, in a run of batch jobs. Such a run has a session for each
+ * cell. NaN for a run of notebooks.
+ */
+function meanJobWaitMs(run: RunSummary): number {
+  const cells = summaryValue(run, 'cells');
+  if (cells !== summaryValue(run, 'sessions')) return Number.NaN;
+  return (3_600_000 * summaryValue(run, 'waited_hours')) / cells;
+}
+
+/**
  * Defines a metric for the fraction saved against the baseline run: (baseline - run) / baseline.
  */
 function savedShare(of: (run?: RunSummary) => number, name: string, label: string): Measure {
@@ -127,6 +137,8 @@ export const MEASURES: readonly Measure[] = [
   column('delay_p50_ms', 'interactivity delay, median'),
   column('delay_p95_ms', 'interactivity delay, p95'),
   column('delay_p99_ms', 'interactivity delay, p99'),
+  { name: 'job_wait_mean_ms', label: 'mean wait of a job', of: meanJobWaitMs },
+  column('wait_max_ms', 'longest wait'),
   column('over_5s_share', 'cells that waited over 5 s'),
   column('waited_hours', 'hours waited in all'),
   column('start_wait_hours', 'hours waited for cells to start'),

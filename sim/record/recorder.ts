@@ -73,6 +73,8 @@ export class Recorder implements SimulationObserver {
   /** earliest submission time among the answered cells; Infinity until a cell is answered */
   firstSubmittedAt = Number.POSITIVE_INFINITY;
   lastRepliedAt = 0;
+  /** the largest sum of one cell's start delay and suspensions, whether or not it completed */
+  longestWaitMs = 0;
   readonly completedCells: Uint32Array;
   readonly submittedCells: Uint32Array;
   readonly busyGpuMsOf: Float64Array;
@@ -221,7 +223,7 @@ export class Recorder implements SimulationObserver {
       }
       this.unfinished++;
       this.vainDelaySum[execution.session]! += startDelayMs(execution);
-      this.suspendedSum[execution.session]! += execution.steps[CELL_STEP_INDEX.suspended]!;
+      this.addSuspensions(execution);
       const ranMs = execution.steps[CELL_STEP_INDEX.run]!;
       const gpuMs = ranMs * this.gpuMillisOf(execution);
       this.addBusy(gpuMs, gpuMs * execution.rate, at - this.lateSuspensionMs(execution), ranMs);
@@ -259,6 +261,13 @@ export class Recorder implements SimulationObserver {
     this.workGpuMsAtTraceEnd += workGpuMs * inTrace;
   }
 
+  /** Counts the suspensions of a cell that has ended, in its session's sum and the longest wait. */
+  private addSuspensions(execution: Readonly<Execution>): void {
+    const suspendedMs = execution.steps[CELL_STEP_INDEX.suspended]!;
+    this.suspendedSum[execution.session]! += suspendedMs;
+    this.longestWaitMs = Math.max(this.longestWaitMs, startDelayMs(execution) + suspendedMs);
+  }
+
   private gpuMillisOf(execution: Readonly<Execution>): number {
     const { sessions, cells, shapes } = this.trace;
     return shapes[cells.shape[sessions.firstCell[execution.session]! + execution.cell]!]!.gpuMillis;
@@ -274,7 +283,7 @@ export class Recorder implements SimulationObserver {
     const durationMs = cells.durationMs[sessions.firstCell[session]! + cell]!;
     const gpuMillis = this.gpuMillisOf(execution);
     this.lostSum[session]! += execution.steps[CELL_STEP_INDEX.lost]!;
-    this.suspendedSum[session]! += execution.steps[CELL_STEP_INDEX.suspended]!;
+    this.addSuspensions(execution);
     const isCounted = this.targets.counts?.(session) ?? true;
     if (isCounted) {
       this.firstSubmittedAt = Math.min(this.firstSubmittedAt, execution.submittedAt);

@@ -48,6 +48,7 @@ export function waitColumns(trace: Trace, recorder: Recorder): Record<string, nu
     worst_user_daily_lost_minutes: all.days === 0 ? null : worstDailyLostMs / MINUTE_MS,
     slowed_hours: recorder.slowedSum.reduce((sum, ms) => sum + ms, 0) / HOUR_MS,
     delay_max_ms: recorder.delayMax.reduce((max, ms) => Math.max(max, ms), 0),
+    wait_max_ms: recorder.longestWaitMs,
   };
 }
 

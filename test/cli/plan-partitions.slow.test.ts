@@ -111,4 +111,18 @@ test("plan says in which direction the simulated waits miss the log's", async ()
   assert.match(await works([...atOnce, '--partitions']), /^.* waited 0 s .* too many servers/);
 });
 
+test("a plan states its target, and the rule that today's servers miss", async () => {
+  const words = [...partitionedLog('rule.txt', [0, 0, 1, 1, 0, 0]), '--partitions'];
+  const text = await works(words);
+  assert.match(text, /^The target: users wait .* miss it: 99 % of the jobs start within 1 h/m);
+  assert.match(text, 'jobs start at once');
+  assert.not.match(text, /\b0 ms|delay\.p99|more users on 2 servers/);
+  const hostTypes = [{ name: 'a', gpus: 4, maxHosts: 1, partitions: ['train', 'dev'] }];
+  put(join(folder, 'partitions.json'), JSON.stringify({ hostTypes }));
+  assert.match(
+    await works([...words, '--target', 'unfinished<1']),
+    /^The target: unfinished<1; .* one job waits \d h.* the rule against locking a user out allows 1 h/m,
+  );
+});
+
 test.run();

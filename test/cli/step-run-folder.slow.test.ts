@@ -78,10 +78,14 @@ testWithPart(
     assert.ok(summary.suspensions > 0);
     const report = readFileSync(join(folder, 'results/slurm/report.html'), 'utf8');
     assert.ok(report.includes('least-left') && report.includes('backfilling'));
+    assert.not.match(report, />placement</, 'the two runs place jobs alike');
+    assert.not.match(report, '--seeds');
+    assert.match(report, 'A delay ends at the first start');
     rmSync(join(folder, 'least_left.py'));
 
     put(join(folder, 'longest.py'), longestWait!);
-    const [, session] = /'(.*)'/.exec(shell('python longest.py'))!;
+    const [, waitMs, session] = /(\d+), '(.*)'/.exec(shell('python longest.py'))!;
+    assert.is(summary.wait_max_ms, Number(waitMs));
     assert.is(JSON.parse(explain(run, session!, '--json')).source, 'repeated');
 
     const viewer = start(['view', run, '--json'], folder);

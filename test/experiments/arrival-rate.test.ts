@@ -116,4 +116,17 @@ test("a cluster's label counts the GPUs of its host types", () => {
   assert.equal([labelOf(4, 4), labelOf(8, 2)], ['6x4 fixed', '4x8+2x2 fixed']);
 });
 
+test('a load experiment labels every rate, uses a readable unit, and has one note on late work', async () => {
+  const out = join(folder, 'overload');
+  const study = studyOf(experiment([0.5, 1, 2, 4, 8]), 'load.json');
+  const { remarks } = await runExperiment(study, { out, jobs: 0 });
+  const late = remarks.filter((remark) => remark.includes('could not keep up'));
+  assert.is(late.length, 1);
+  assert.match(late[0]!, /^arrival rate 8: .* batch-fcfs in 2 of the 5 settings\.$/);
+  const read = (name: string): string => readFileSync(join(out, name), 'utf8');
+  for (const rate of [0.5, 1, 2, 4, 8]) assert.match(read('figures/load.svg'), `>${rate}</text>`);
+  assert.match(read('figures/settings-2.svg'), />(minutes|hours)[^<]*<\/text>/);
+  assert.match(read('intervals.csv'), ',wait_max_ms,');
+});
+
 test.run();

@@ -69,7 +69,7 @@ test('smallWorkloadWarning says what a workload lacks for reliable planning', ()
   assert.is(smallWorkloadWarning(enough, parseTarget('delay.p95<30s')), '');
   assert.match(
     smallWorkloadWarning(enough, parseTarget('delay.p99<30s')),
-    /least 1000 cells for delay.p99, not 200\.$/,
+    /least 1000 cells to measure the slowest 1 %, not 200\.$/,
   );
   const few = { ...enough, notebooks: 2, ms: 60_000 };
   assert.match(

@@ -222,4 +222,19 @@ test('notesOfSeeds quotes the worst seed, and counts those without the note', ()
   ]);
 });
 
+test('a headline on batch jobs gives their mean wait, and names a longer longest wait', () => {
+  const waiting = (policy: string, meanHours: number, longestHours: number): Verdict => ({
+    ...losing(policy, 8_000 * meanHours),
+    meanJobWaitMs: 3_600_000 * meanHours,
+    longestWaitMs: 3_600_000 * longestHours,
+  });
+  const sentences = allSentences([waiting('reservation', 5, 7.5), waiting('a', 2, 20)]);
+  assert.is(
+    sentences[0],
+    'Under a, jobs waited 2 h on average, against 5 h under reservation.' +
+      ' But under a, the longest wait was 20 h, against 7.5 h.',
+  );
+  assert.not.match(sentences.join(), 'cell');
+});
+
 test.run();

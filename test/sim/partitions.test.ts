@@ -4,6 +4,7 @@ import { hostTypesOf, resolveConfig } from '../../core/config/config.ts';
 import type { HostType, PartialConfig } from '../../core/config/options.ts';
 import { POLICIES } from '../../core/policies/index.ts';
 import { hostAllocationsOf } from '../../core/state/execution.ts';
+import { simulate } from '../../experiments/run/simulate.ts';
 import { ZERO_OVERHEAD_OPTIONS } from '../../sim/chance/zero-overhead.ts';
 import { SimulationEngine } from '../../sim/engine.ts';
 import { fitToCluster } from '../../sim/fit-to-cluster.ts';
@@ -181,6 +182,28 @@ test('random runs keep each job in its partition and on its number of hosts', ()
       throw new Error(`NBOS_SEED=${seed} npm test -- sim/partitions: ${cause}`, { cause });
     }
   assert.ok(counted > 0 || process.env['NBOS_SEED'] !== undefined);
+});
+
+test('jobs without GPUs in a partition without hosts are left out with a note', async () => {
+  const jobs = [job(0, 1, 9, { partition: 'a' }), job(0, 0, 9, { partition: 'cpu' })];
+  const simulated = (all: Job[]) => simulateToFolder(setup(all, 'batch-easy', [hostsOf(1, 'a')]));
+  const { notes, summary } = await simulated(jobs);
+  assert.equal([notes.map(({ code }) => code), summary['cells']], [['cpu-jobs-dropped'], 1]);
+  const error = await simulated([...jobs, job(0, 1, 9, { partition: 'x' })]).catch((e) => e);
+  assert.match(error.message, 'the partition x (1 job');
+  assert.match(error.hint, '--oversize drop');
+});
+
+test('simulate refuses more fixed hosts than the host types allow, but not the default', async () => {
+  const simulated = (more: PartialConfig) =>
+    simulate({
+      trace: traceOfJobs([job(0, 1, 9)]),
+      policy: 'batch-easy',
+      config: { hostTypes: [hostsOf(2, 'a')], fixed: true, ...more },
+    });
+  await refuses(() => simulated({ hosts: 3 }), 'config-bad-value', /maxHosts .* add up to 2/);
+  for (const more of [{}, { hosts: 2 }, { hosts: 3, fixed: false }])
+    assert.is((await simulated(more)).summary['completed'], 1);
 });
 
 test.run();

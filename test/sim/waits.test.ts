@@ -21,6 +21,7 @@ test('waiting is divided by the days on which users work, and includes suspensio
   );
   const fair = (await simulate({ trace, policy: 'fair', config })).summary;
   assert.ok(Number(fair['delay_max_ms']) < 10_000);
+  assert.ok(Number(fair['wait_max_ms']) >= 600_000, 'the longest wait includes suspensions');
   assert.ok(Number(fair['worst_user_daily_wait_minutes']) >= 10);
 });
 

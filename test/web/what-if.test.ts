@@ -1,10 +1,13 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { hostTypesOf, resolveConfig } from '../../core/config/config.ts';
 import type { PartialConfig } from '../../core/config/options.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
 import type { ChartData, WhatIfAnswer } from '../../web/model/chart-types.ts';
 import { JournalFollower } from '../../web/model/journal-follower.ts';
+import { simulateWhatIf } from '../../web/model/what-if.ts';
 import { journalWithHistory, recordedJournal } from '../experiments/recorded-journal.ts';
+import { traceOfJobs } from '../sim/job-log.ts';
 
 /** Ten hosts of 4 GPUs, which is plenty for this work. */
 const JOURNAL = journalWithHistory(
@@ -80,6 +83,36 @@ test('a what-if with an invalid configuration is refused with a readable message
   };
   assert.match(await troubleOf(4, { placement: 'nowhere' }), 'no placement is named "nowhere"');
   assert.match(await troubleOf(1, { replicas: 3 }), '3 replicas of a kernel need as many hosts');
+});
+
+/** A stored run that names 13 hosts, although its only host type allows 2. */
+const PARTITIONED = {
+  trace: traceOfJobs([{ user: '', submitS: 0, gpus: 1, runS: 9, partition: 'a' }]),
+  options: {
+    hosts: 13,
+    fixed: true,
+    hostTypes: [{ ...hostTypesOf(resolveConfig({}))[0]!, maxHosts: 2, partitions: ['a'] }],
+  },
+  policy: 'batch-easy',
+  epochMs: 0,
+};
+
+test('a what-if refuses changes that the host types rule out, and repeats the stored run', async () => {
+  const troubleOf = async (hosts: number, options: PartialConfig = {}) => {
+    const answer = await simulateWhatIf({ policy: 'batch-easy', hosts, options }, PARTITIONED);
+    return answer.kind === 'refused' ? answer.trouble : typeof answer.unchanged;
+  };
+  assert.match(await troubleOf(3), /maxHosts .* add up to 2\. Ask for at most 2/);
+  assert.match(await troubleOf(0, { gpusPerHost: 8 }), /^GPUs per host cannot be changed here/);
+  assert.equal([await troubleOf(0), await troubleOf(1)], ['object', 'object']);
+});
+
+test("a what-if on a program's run has the run's note once", async () => {
+  const basis = { ...PARTITIONED, policy: 'program-on-batch-fcfs', note: 'no answers' };
+  for (const policy of ['batch-easy', basis.policy]) {
+    const answer = await simulateWhatIf({ policy, hosts: 0, options: {} }, basis);
+    assert.is(JSON.stringify(answer).match(/no answers/g)?.length, 1);
+  }
 });
 
 test.run();

@@ -3,7 +3,7 @@ import type { HostType } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
 import { pluralize } from '../../core/number-text.ts';
 import { fitsIn, type ResourceVector, resourceVector } from '../../core/state/resources.ts';
-import { type ImportNoteList, percentText, totalCellGpuMillisMs } from './import-notes.ts';
+import { ImportNoteList, percentText, totalCellGpuMillisMs } from './import-notes.ts';
 import { partitionOf, type Trace } from './trace.ts';
 import { type CellInput, TraceBuilder } from './trace-builder.ts';
 import { cellInputOf, sessionInputOf } from './trace-copy.ts';
@@ -50,16 +50,18 @@ interface MisfitFinder {
  *
  * A session is removed if all its cells are; an oversized session request is reduced to what the
  * remaining cells need. Reports the affected cells and GPU-hours in `notes`. Returns the same trace
- * if everything fits.
+ * if everything fits. Under every `policy`, it leaves out work without GPUs in a partition that has
+ * no host.
  * @throws NbosError trace-oversize under 'error', and under 'clip' for a partition without hosts
  */
 export function fitToHosts(
-  trace: Trace,
+  whole: Trace,
   hosts: readonly HostType[],
   policy: OversizePolicy,
   notes: ImportNoteList,
   spreadingOf: (request: HostRequest) => Spreading = () => 'impossible',
 ): Trace {
+  const trace = withoutCpuPartitions(whole, hosts, notes);
   const maySpread = policy === 'error' || policy === 'spread';
   const judge = (request: HostRequest): Misfit | undefined => {
     const capacities = hosts
@@ -81,6 +83,34 @@ export function fitToHosts(
     throw partitionRefusal(trace, homeless);
   if (policy === 'error') throw refusal(trace, misfits);
   return rebuild(trace, finder!, policy === 'clip' ? 'clip' : 'drop', notes);
+}
+
+/**
+ * Leaves out the work without GPUs whose partition no host type names. A Slurm log usually has such
+ * jobs, which ran on servers that are not simulated.
+ */
+function withoutCpuPartitions(
+  trace: Trace,
+  hosts: readonly HostType[],
+  notes: ImportNoteList,
+): Trace {
+  if (trace.sessions.partition === undefined) return trace;
+  const finder = misfitFinder(trace, (request) =>
+    request.need.gpuMillis > 0 || hosts.some((type) => servesPartition(type, request.partition))
+      ? undefined
+      : { ...request, largest: undefined, spreading: 'impossible' },
+  )!;
+  const found = misfitsOf(trace, finder);
+  // If no work would be left, the host types are wrong, and the caller's refusal says so.
+  if (found.length === 0 || found.length === trace.cells.count) return trace;
+  const names = [...new Set(found.map(({ misfit }) => misfit.partition))].join(', ');
+  notes.add(
+    'cpu-jobs-dropped',
+    `left out: jobs without a GPU in a partition that no host type names (${names})`,
+    `session "${trace.sessions.ids[found[0]!.session]!}"`,
+    found.length,
+  );
+  return rebuild(trace, finder, 'drop', new ImportNoteList());
 }
 
 /** Calls `judge` once for each distinct request. Undefined if the shapes alone show that all fit. */
@@ -170,7 +200,7 @@ function partitionRefusal(trace: Trace, found: readonly FoundMisfit[]): NbosErro
     'trace-oversize',
     `${trace.name}: no host type names the ${names.length > 1 ? 'partitions' : 'partition'} ${names.join(', ')} ` +
       `(${pluralize(found.length, 'job')}, ${shareText(trace, found)})`,
-    `List your servers in --config, as in {"hostTypes": [${example}]}, or leave these jobs out with --oversize spread.`,
+    `List your servers in --config, as in {"hostTypes": [${example}]}, or leave these jobs out with --oversize drop, which also leaves out jobs that are larger than a host.`,
   );
 }
 

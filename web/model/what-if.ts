@@ -12,6 +12,7 @@ import { recordedWorkToTrace } from '../../sim/recorded/recording-to-trace.ts';
 import type { WhatIfBasis } from '../../sim/recorded/what-if-input.ts';
 import {
   applyOptionChanges,
+  buildRequestedRunConfig,
   buildRunConfig,
   mergeOptions,
   nonDefaultOptions,
@@ -22,6 +23,9 @@ import { chartSeriesOf, type HistorySegment, segmentStartMs } from './chart-seri
 import type { WhatIfAnswer, WhatIfScenario, WhatIfSimulationResult } from './chart-types.ts';
 import { type GpuTimeSample, GpuTimeSampler } from './gpu-time-samples.ts';
 import { knownPolicies } from './policy-registry.ts';
+
+const NO_HOST_SIZE_FOR_PARTITIONS =
+  'GPUs per host cannot be changed here: one size for all hosts would replace the hostTypes that give each partition its servers. Change their gpus in the configuration file, and simulate again.';
 
 /**
  * The basis of a what-if on a running site: the work of its journal from `fromMs` on, and its
@@ -74,8 +78,14 @@ export async function simulateWhatIf(
   signal?: AbortSignal,
 ): Promise<WhatIfAnswer> {
   const changes = { ...options, ...(hosts > 0 && { hosts }) };
+  if (changes.gpusPerHost !== undefined && basis.trace.sessions.partition !== undefined)
+    return { kind: 'refused', trouble: NO_HOST_SIZE_FOR_PARTITIONS };
   const changed = await simulated(policy, changes, basis, signal);
-  if (typeof changed === 'string') return { kind: 'refused', trouble: changed };
+  if (typeof changed === 'string') {
+    // The note may say why the page lacks the run's policy.
+    const note = basis.note && !knownPolicies.has(policy) ? ` Note: ${basis.note}.` : '';
+    return { kind: 'refused', trouble: changed + note };
+  }
   const unchanged = await simulated(basis.policy, {}, basis, signal);
   return { kind: 'simulated', changed, unchanged, recorded: basis.recorded };
 }
@@ -88,12 +98,13 @@ async function simulated(
   signal: AbortSignal | undefined,
 ): Promise<WhatIfSimulationResult | string> {
   const policy = knownPolicies.get(name);
-  if (policy === undefined)
-    return `This page does not have the policy ${name}.${note ? ` Note: ${note}.` : ''}`;
+  if (policy === undefined) return `This page does not have the policy ${name}.`;
   const chart = new ChartOutput();
   const pause = (): Promise<void> => new Promise((resolve) => setTimeout(resolve));
   try {
-    const config = buildRunConfig(policy, applyOptionChanges(policy, options, changes));
+    // A stored run may name more hosts than its host types allow, and must still be simulated.
+    const build = changes.hosts === undefined ? buildRunConfig : buildRequestedRunConfig;
+    const config = build(policy, applyOptionChanges(policy, options, changes));
     const result = await runSimulation({ trace, policy, config, signal, pause }, () => chart);
     const { samples } = chart;
     const stretch = { epochMs, samples, cells: [], sessions: [] };
