@@ -1,6 +1,7 @@
 import { availableGpuMb, withMarginMb } from '../gpus/memory-booking.ts';
 import { parkedBudgetMb } from '../gpus/parking-budget.ts';
-import { recordProcessEnded } from '../gpus/process-tracking.ts';
+import { newTrackedProcess, recordProcessEnded } from '../gpus/process-tracking.ts';
+import { countOthersStuckGpus } from '../gpus/stuck-gpus.ts';
 import { markHostDirty } from '../state/dirty-marks.ts';
 import type { Execution } from '../state/execution.ts';
 import { hasCudaStarted, isOnGpu, processInContainer, type TrackedProcess } from '../state/gpu.ts';
@@ -40,20 +41,41 @@ function stuckNeighbours(state: SchedulerState, { host, gpu, proc }: Place): Tra
   );
 }
 
-/** The number of cells near the queue's front that wait for memory which the session keeps. */
+/** The number of cells and jobs near the queue's front that the session's stuck process holds up. */
 export function countCellsHeldUpBy(state: SchedulerState, { replicas }: Session): number {
   let count = 0;
   for (const { host: id, container } of replicas) {
     const host = state.hosts[id];
     const proc = host && processInContainer(host, container);
     if (proc === undefined || !isOnGpu(proc) || !isStuck(state, host!, proc)) continue;
-    for (const { wait, session } of state.queue.front()) {
-      if (wait?.reason !== 'memory' || session === proc.session) continue;
-      const isHere = wait.shortage.host === id && proc.cards.includes(wait.shortage.gpu);
-      if (isHere && (wait.cause === 'stuck' || wait.cause === 'stuck-growing')) count++;
-    }
+    for (const cell of state.queue.front())
+      if (cell.session !== proc.session && isHeldUpBy(state, cell, host!, proc)) count++;
   }
   return count;
+}
+
+/** Whether stuck processes such as `stuck` would leave the cell too little on an otherwise idle host. */
+function isHeldUpBy(
+  state: SchedulerState,
+  { wait, need, session }: Execution,
+  host: Host,
+  stuck: TrackedProcess,
+): boolean {
+  const { replicas } = state.sessions[session]!;
+  const replica = replicas.findIndex((each) => each.host === host.id);
+  if (replica === -1 || need.gpuMillis === 0) return false;
+  if (wait?.reason !== 'memory')
+    return need.gpuMillis > host.spec.gpuMillis - 1000 * countOthersStuckGpus(host, session);
+  const { cause, shortage, gpus } = wait;
+  const { container } = replicas[replica]!;
+  const proc = processInContainer(host, container) ?? newTrackedProcess(container, session);
+  const isForStuck = cause === 'stuck' || cause === 'stuck-growing';
+  return stuck.cards.some(
+    (gpu) =>
+      (isForStuck && shortage.host === host.id && shortage.gpu === gpu) ||
+      (((gpus[replica] ?? 0) & (1 << gpu)) !== 0 &&
+        freeableMb(state, { host, gpu, proc }) < shortage.needMb),
+  );
 }
 
 /** The GPU's usable memory, minus what stuck neighbours keep after emptying their caches. */

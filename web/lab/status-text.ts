@@ -107,7 +107,7 @@ export function statusDetailLines(status: NotebookStatus): string[] {
 }
 
 function holdsUpSentence(count: number): string {
-  const who = count === 1 ? 'Another notebook waits' : `${count} other notebooks wait`;
+  const who = count === 1 ? 'Another notebook or job waits' : `${count} notebooks or jobs wait`;
   return `${who} for your GPU memory, which cannot be moved. Delete the value that pins this notebook, or restart its kernel.`;
 }
 

@@ -140,7 +140,7 @@ export interface NotebookStatus {
     /** other notebooks' cells may run on the GPU of the running cell */
     isShared?: true;
   };
-  /** the number of other notebooks that wait for GPU memory which this one cannot give up */
+  /** the number of other notebooks and jobs that wait for GPU memory which this one cannot give up */
   holdsUp?: number;
   /**
    * GPU memory in MB. While a cell holds whole GPUs, `mb` is in use out of a total of `ofMb`.

@@ -353,8 +353,8 @@ test('the journal has what a plan needs to queue a job, and its time limit as es
   assert.equal(estimates, [420_000]);
   const planned = await nbos('plan --target delay.p99<1h --policies shared --seeds 1'.split(' '))
     .ended;
-  // The policy keeps three replicas, so no plan has fewer hosts.
-  assert.match(planned.stdout, /^shared +3 /m, planned.stderr);
+  // Kernels keep the one replica that they had on this site of one host.
+  assert.match(planned.stdout, /^shared +1 /m, planned.stdout + planned.stderr);
 });
 
 test.run();

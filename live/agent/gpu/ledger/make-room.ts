@@ -76,6 +76,7 @@ async function askIdleNeighbours(
   const { gpus } = parts;
   const giveUpAt = performance.now() + MAX_GIVING_WAY_MS;
   let patientUntil = performance.now() + (hasQueued ? BOOKED_MS : NEIGHBOUR_CELL_WAIT_MS);
+  let previous: Progress | undefined;
   for (let looks = 0; !asked.signal.aborted && performance.now() < giveUpAt; looks++) {
     await parts.read();
     if (asked.signal.aborted) break;
@@ -84,6 +85,10 @@ async function askIdleNeighbours(
     // Two such processes would wait for each other, so the first to be asked takes the error.
     if (gpus.requests.wayOut(kernel) !== undefined && gpus.leasedTo(kernel).length === 0) break;
     const progress = advance(parts, kernel, asked, looks === 0 && !hasQueued);
+    // A neighbour may have freed memory while the driver was read, so one reading is no proof.
+    const isDoubtful = progress === 'short' && previous !== 'short';
+    previous = progress;
+    if (isDoubtful) continue;
     if (progress === 'giving-way')
       patientUntil = Math.max(patientUntil, performance.now() + BOOKED_MS);
     else if (progress !== 'soon') return progress;

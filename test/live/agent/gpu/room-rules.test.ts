@@ -47,6 +47,23 @@ test('the room for a failed allocation is booked until the allocation is repeate
   assert.is(await room, 'made');
 });
 
+test("an allocation is not refused by a reading from before a neighbour's cache was emptied", async () => {
+  const { gpus, meter, heldMb, read } = host({ ann: 1_000, stuck: 6_000 });
+  const isStuck = { canPark: false, canRestart: false };
+  gpus.take('ann', 1, [0], asking(0));
+  let readings = 0;
+  const slowRead = async (): Promise<void> => {
+    await read();
+    gpus.describe('stuck', { ...isStuck, cacheMb: ++readings === 1 ? 5_000 : 0 });
+    // The cache is emptied while the second reading is on its way.
+    if (readings === 2) heldMb.set('stuck', 1_000);
+  };
+  const parts = { gpus, meter, read: slowRead, announce() {} };
+  const allocation = { mb: 5_000, extraMb: 0, signal: new AbortController().signal };
+  assert.is(await freeMemoryForAllocation(parts, 'ann', allocation), 'made');
+  assert.is(await freeMemoryForAllocation(parts, 'ann', { ...allocation, mb: 6_500 }), 'refused');
+});
+
 test('a restore waits while a neighbour grows, and a new process waits for a restore', async () => {
   const { gpus, shared, heldMb, read, park } = host({ ann: 1_000, bob: 2_000 });
   await park('bob');

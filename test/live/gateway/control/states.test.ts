@@ -486,4 +486,23 @@ test("a stuck notebook's owner sees that another waits, whose wait counts from i
   assert.is((await toolbar(ann.client)).holdsUp, undefined);
 });
 
+test('all stuck owners in the way see a cell that waits for a whole GPU, or for memory', async () => {
+  for (const code of ['%%gpus 1\nprint 1', '%%gpus 0.5\nprint 1']) {
+    start({ ...ONE_GPU, config: { gpusPerHost: 2, replicas: 1 } });
+    const sizesMb = { h1: [8_000, 8_000] };
+    kit.agents.installGpus({ sizesMb, parkableMb: 0, drawModelMb: () => 7_700 });
+    const owners = [await open('ann.ipynb'), await open('bob.ipynb')];
+    for (const { id, client } of owners) {
+      await client.reply(client.run('# reaches 1 cards\nprint 1'));
+      const kept = kit.agents.kept.get(`h1 ${id}`)!;
+      kit.agents.kept.set(`h1 ${id}`, { ...kept, state: 'stuck', canRestart: false });
+      await pause(5_000);
+    }
+    (await open('cy.ipynb')).client.run(code);
+    await pause(60_000);
+    for (const { client } of owners) assert.is((await toolbar(client)).holdsUp, 1, code);
+    stopKit(kit);
+  }
+});
+
 test.run();
