@@ -8,7 +8,7 @@ import { commandCost, inScratch } from './processes.ts';
 
 const LECTURE = 'trace synthesize --profile class-lesson --users 300 --hours 24 --seed 11';
 const PHILLY_JOBS = 3_000;
-const OPENB_PODS = 800;
+const OPENB_PODS = 8_000;
 /** By default, a plan for batch jobs leaves out the policies that cost most to simulate. */
 const ALL_PLANNED =
   'auto,culling,culling-saved,reservation,notebookos,plain-sharing,batch-easy,batch-fcfs';

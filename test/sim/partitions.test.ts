@@ -191,7 +191,7 @@ test('jobs without GPUs in a partition without hosts are left out with a note', 
   assert.equal([notes.map(({ code }) => code), summary['cells']], [['cpu-jobs-dropped'], 1]);
   const error = await simulated([...jobs, job(0, 1, 9, { partition: 'x' })]).catch((e) => e);
   assert.match(error.message, 'the partition x (1 job');
-  assert.match(error.hint, '--oversize drop');
+  assert.match(error.hint, '--oversize spread');
 });
 
 test('simulate refuses more fixed hosts than the host types allow, but not the default', async () => {

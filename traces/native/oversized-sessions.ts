@@ -200,7 +200,7 @@ function partitionRefusal(trace: Trace, found: readonly FoundMisfit[]): NbosErro
     'trace-oversize',
     `${trace.name}: no host type names the ${names.length > 1 ? 'partitions' : 'partition'} ${names.join(', ')} ` +
       `(${pluralize(found.length, 'job')}, ${shareText(trace, found)})`,
-    `List your servers in --config, as in {"hostTypes": [${example}]}, or leave these jobs out with --oversize drop, which also leaves out jobs that are larger than a host.`,
+    `List your servers in --config, as in {"hostTypes": [${example}]}, or add --oversize spread, which leaves these jobs out and still runs large jobs on several hosts.`,
   );
 }
 
