@@ -100,7 +100,13 @@ export function reachableGpuCandidates(
   const mostMb = Math.max(...large.map((each) => freeableMb(state, each)));
   // A cell that ran out of memory is repeated on a GPU where the most memory can be freed. GPUs
   // within 5 % of the best count too, because drivers and displays take a little of some GPUs.
-  return large.filter((each) => withMarginMb(freeableMb(state, each)) >= mostMb);
+  // Suspensions fill the RAM for parking, which can make the GPU that they have freed look worse.
+  const freed = cell?.nomination?.isDue ? cell.nomination.plan : undefined;
+  return large.filter(
+    (each) =>
+      withMarginMb(freeableMb(state, each)) >= mostMb ||
+      (freed !== undefined && candidateMatchesPlan(freed, each)),
+  );
 }
 
 /** The memory that the cell gets if it starts there. */

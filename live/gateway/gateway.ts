@@ -709,6 +709,8 @@ function recordingOf(
       metrics.end();
       clearInterval(savingQuotas);
       controlPlane.quotas.save();
+      // A cell that began after the last sample would lack its number on the dashboard.
+      for (const kernel of table) if (kernel.running !== undefined) facts.record(kernel);
       await journal.close(loop.now());
     },
   };

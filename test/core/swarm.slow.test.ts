@@ -86,6 +86,9 @@ test('a parked process moves to another GPU rather than park a neighbour whose c
 test('a parked process that cannot move restarts rather than park a running neighbour', () =>
   runWithAgents(randomGpuRun(300072)));
 
+test('a repeat gets the GPU that was freed for it, although the parkings made a neighbour stuck', () =>
+  runAsNewSite(randomNewSiteRun(684573063)));
+
 test('an idle process is restarted rather than a running neighbour parked', () => {
   for (const seed of [300229, 300308]) runWithAgents(randomGpuRun(seed));
 });

@@ -72,12 +72,14 @@ testWithPart(
         .filter({ hasText: 'stopped' })
         .nth(RESTARTS - 1)
         .waitFor();
-      const shown = (await rows.allInnerTexts()).map((text) => /^(\w+).*cell (\d+)/s.exec(text)!);
+      const shown = (await rows.allInnerTexts()).map(
+        (text) => /^(\w+).*cell \[(\d+)]/s.exec(text)!,
+      );
       assert.equal(
         shown.reverse().map(([, outcome, number]) => `${number} ${outcome}`),
         Array.from(
           { length: 2 * RESTARTS },
-          (_, at) => `${at} ${at % 2 ? 'succeeded' : 'stopped'}`,
+          (_, at) => `${at + 1} ${at % 2 ? 'succeeded' : 'stopped'}`,
         ),
       );
       const stops = page.locator('.activity li').getByText('had a cell that was stopped');

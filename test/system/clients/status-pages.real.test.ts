@@ -170,10 +170,10 @@ check('Activity and the cells outlast the restart, and agree with cells.csv', as
     .map((line) => line.split(','));
   const numbers = rows
     .filter((row) => row.includes(id))
-    .map((row) => row[head!.indexOf('cell_index')]);
+    .map((row) => `${Number(row[head!.indexOf('cell_index')]) + 1}`);
   const shown = (await boss.locator('.cell summary').allInnerTexts()).reverse();
   assert.equal(
-    shown.slice(0, numbers.length).map((text) => /^(\w+)\s+cell (\d+)/.exec(text)!.slice(1)),
+    shown.slice(0, numbers.length).map((text) => /^(\w+)\s+cell \[(\d+)]/.exec(text)!.slice(1)),
     ['succeeded', 'failed', 'interrupted'].map((outcome, at) => [outcome, numbers[at]]),
   );
   await checkLayouts(boss, 'outcomes');

@@ -185,7 +185,15 @@ export class HostGpuLedger {
     const fits = isFraction && gpus.every((id) => this.#choice.hasRoom(id, kernel, asked));
     if (fits || gpus.length === 0) return true;
     const claim = gpus.length > 1 ? undefined : asked.claim;
-    const { steps, blockers } = this.plan(kernel, gpus, claim);
+    const { steps, blockers, isShort } = this.plan(kernel, gpus, claim);
+    // As in the scheduler, a new cell does not start with too little beside a cell that waits for
+    // memory. That cell cannot give way, and may have begun to wait after the scheduler's decision.
+    const waitsHere = (other: string): boolean =>
+      other !== kernel && this.leasedTo(other).includes(gpus[0]!);
+    if (isShort && !this.isSuspended(kernel) && this.#awaited.keys().some(waitsHere)) {
+      this.#kept.delete(kernel);
+      return false;
+    }
     if (blockers.length === 0 || isFraction) this.requests.perform(kernel, steps);
     if (claim !== undefined && blockers.length === 0 && steps.length > 0)
       this.keepRoom(kernel, gpus[0]!, claim);
