@@ -187,8 +187,10 @@ export function handleExecutionYielded(state: SchedulerState, event: ExecutionYi
     markCellDirty(state, execution.slot);
   } else {
     // The neighbour that was in the way may have gone just before this answer arrived, and then no
-    // event would wake the cell. Look only once, because each further refusal costs an attempt.
-    if (state.sharesGpus && execution.attempt === 1)
+    // event would wake the cell. Each refusal costs an attempt, so after the first one, look again
+    // only if something has changed on the host meanwhile.
+    const hasChanged = (host.freedAt ?? -1) > execution.executedAt;
+    if (state.sharesGpus && (execution.attempt === 1 || hasChanged))
       checkDueOrScheduleReview(state, host, state.now + RETRY_AFTER_YIELD_MS);
     // No other replica can run the cell, so this attempt has failed.
     retryExecution(state, execution);

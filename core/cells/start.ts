@@ -54,6 +54,7 @@ export function startCells(state: SchedulerState): void {
   for (let at = 0; state.keepsGpus && at < hosts.length; at++) {
     bookStuckGpus(state, state.hosts[hosts[at]!]!);
     if (state.sharesGpus) {
+      state.hosts[hosts[at]!]!.freedAt = state.now;
       markSharedGpusDirty(state, hosts[at]!);
       refreshMemoryBookings(state, state.hosts[hosts[at]!]!);
     }

@@ -72,6 +72,8 @@ export interface Host {
   readonly gpus: SharedGpuRecord[];
   /** see `GpusMeasured` */
   parkableMb?: number | undefined;
+  /** when memory may last have become free on its shared GPUs */
+  freedAt?: number;
   /** when the host's latest `sharing` timer fires */
   reviewAt: number;
   /** when the host last admitted a notebook beyond its capacity; see allocation/thrashing-prevention.ts */
