@@ -63,7 +63,7 @@ async function onPage(basis: WhatIfBasis, policy: string, hosts: number) {
   };
 }
 
-for (const seed of seedsWith(seedCount(12), [])) {
+for (const seed of seedsWith(seedCount(12), [147_460_652])) {
   const repeat = `(NBOS_SEED=${seed})`;
 
   test(`simulate, compare, plan and the what-if give equal results ${repeat}`, async () => {
@@ -98,9 +98,11 @@ for (const seed of seedsWith(seedCount(12), [])) {
 
     const target = `--policies ${other} --seeds 1 --target daily_wait_minutes<10`;
     const [plan] = (await nbos(`plan --from run ${target} --hosts 16`)).plans;
+    // A plan gives kernels as many replicas as the recorded cluster allows them.
+    const { replicas } = await simulate(other, `${scenario} --set fixed=true --hosts ${hosts}`);
     const planned = await simulate(
       other,
-      `${scenario} --set fixed=true --hosts ${plan.hosts ?? 16}`,
+      `${scenario} --set fixed=true replicas=${replicas} --hosts ${plan.hosts ?? 16}`,
     );
     assert.equal(plan.values, [planned['daily_wait_minutes']], 'plan --from');
     const line = `plan --trace trace ${cluster} ${target} --hosts ${hosts}`;

@@ -164,7 +164,7 @@ function play({ trace, policy, config }: RandomRun, seed: number, flushes: numbe
 for (const [name, draw] of Object.entries(DRAWERS))
   test(`the history lines describe the scheduler's state throughout ${name}`, () => {
     let checks = 0;
-    for (const seed of seedsWith(seedCount(20), [1_200_016, 1_200_035]))
+    for (const seed of seedsWith(seedCount(20), [1_200_016, 1_200_035, 147_460_648]))
       checks += play(draw(seed), seed, seed % 3 === 0 ? 20 : 100);
     assert.ok(checks > 0);
   });

@@ -76,6 +76,8 @@ export class HistoryRecorder {
   readonly #byContainer = new Map<number, WatchedNotebook>();
   /** by host: a summary of each of its processes at the latest flush */
   readonly #processes = new Map<number, number[]>();
+  /** by host: the GPUs that its processes hold, which they can lose without an event or effect */
+  readonly #heldDevices = new Map<number, number>();
   /** the hosts whose last line has not been written */
   readonly #presentHosts = new Set<number>();
   #knownHosts: number;
@@ -203,6 +205,10 @@ export class HistoryRecorder {
         this.#mark(this.#byContainer.get(effect.container)?.id ?? -1);
         return;
       case 'start-container':
+        // GPUs that are set aside for a migrating cell can change what its neighbours hold.
+        this.#hostsWithWork.add(effect.host);
+        this.#mark(effect.session);
+        return;
       case 'join-replica':
       case 'hibernate':
         this.#mark(effect.session);
@@ -292,6 +298,8 @@ export class HistoryRecorder {
     const state = this.#state;
     if (state.inBatch) return;
     this.#flushHosts(at);
+    for (const [host, held] of this.#heldDevices)
+      if (state.hosts[host]!.heldDevices !== held) this.#hostsWithWork.add(host);
     if (this.#hostsWithWork.size > 0) {
       if (state.keepsGpus) for (const host of this.#hostsWithWork) this.#checkProcesses(host);
       this.#hostsWithWork.clear();
@@ -351,13 +359,26 @@ export class HistoryRecorder {
 
   /** Marks the notebooks whose processes a neighbour's cell has parked, trimmed or ended. */
   #checkProcesses(host: number): void {
-    const { processes } = this.#state.hosts[host]!;
+    const { processes, heldDevices } = this.#state.hosts[host]!;
+    if (heldDevices === 0) this.#heldDevices.delete(host);
+    else this.#heldDevices.set(host, heldDevices);
     const known = this.#processes.get(host) ?? [];
     this.#processes.set(host, known);
     for (let at = 0; at < processes.length; at++) {
       const summary = this.#summaryOf(processes[at]!);
       if (known[at] !== summary) this.#mark(processes[at]!.session);
       known[at] = summary;
+    }
+  }
+
+  /** Notes the session's processes as they are being written, so that any later change shows. */
+  #noteWrittenProcesses({ id, replicas }: Session): void {
+    for (const { host } of replicas) {
+      const known = this.#processes.get(host);
+      if (known === undefined) continue;
+      const { processes } = this.#state.hosts[host]!;
+      const at = processes.findIndex(({ session }) => session === id);
+      if (at !== -1) known[at] = this.#summaryOf(processes[at]!);
     }
   }
 
@@ -394,6 +415,7 @@ export class HistoryRecorder {
     const isGone = session.state === 'closed';
     const { replicas } = session;
     this.#watchReplicas(notebook, isGone ? [] : replicas);
+    this.#noteWrittenProcesses(session);
     const facts = isGone
       ? NEW_NOTEBOOK
       : kernelFactsFromScheduler(state, session, this.#isSimulated);
