@@ -47,15 +47,15 @@ export function hostRefusalsOf(
   const asked =
     parts === undefined ? execution : { ...execution, need: gangResourceShare(need, partGpus) };
   const start = backfillProtectedStart(state, execution);
-  return (host) => {
+  return (host): HostRefusal | null => {
     const replica = session.replicas.find((each) => each.host === host.id);
     const asMigration = state.keepsKernels && replica === undefined;
     const share = { host: host.id, need: asked.need };
-    return (
+    let refusal =
       hostRefusalOf(state, host, session, asked, asMigration) ??
-      refusalOfGpus(state, replica, asked) ??
-      (delaysStart(state, start, execution, [share]) ? 'would-delay' : null)
-    );
+      refusalOfGpus(state, replica, asked);
+    if (refusal === null && delaysStart(state, start, execution, [share])) refusal = 'would-delay';
+    return refusal;
   };
 }
 

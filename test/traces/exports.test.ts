@@ -98,7 +98,7 @@ test('steps of Slurm jobs are no jobs of their own, whatever columns are named',
 21.0|2024-03-30T08:01:00|2024-03-30T08:01:00|2024-03-30T09:01:00
 22.0|2024-03-30T08:02:00|2024-03-30T08:02:00|2024-03-30T08:03:00
 `;
-  const { jobs, notes } = await readAsProposed(text);
+  const { jobs, notes } = await read(text, 'id=JobID,submit=Submit,start=Start,end=End,gpus=1');
   assert.equal(jobs, ['21 0 3600', '22.0 120 60']);
   assert.match(notes, /left out: parts of other jobs/);
 });

@@ -55,7 +55,10 @@ test('status: a stuck process holds its GPUs', async () => {
   const kept = { cards: [1], keptMb: 900, canPark: false, canRestart: false };
   kit.agents.kept.set(`h1 ${kernel}`, { state: 'stuck', ...kept });
   await until(() => admin.status(BOSS).hosts[0]!.gpusCommitted === 1, 'its card is in use');
-  assert.match(statusText(admin.status(BOSS)), /^h1:1 .*0.9 GB +idle .*whole GPU, stuck/m);
+  assert.match(
+    statusText(admin.status(BOSS)),
+    /^h1:1 .*0.9 GB +idle, GPU last used .*whole GPU, stuck/m,
+  );
   assert.match(statusText(admin.status(BOSS), true), /holds 1 GPU +\w+\n.*stuck on 1, 900 MB/s);
 });
 
