@@ -84,7 +84,7 @@ export function locksOutUser(summary: RunSummary, acceptedMs: number): boolean {
   return missedLockoutRule(summary, acceptedMs) !== undefined;
 }
 
-/** A limit that a run exceeds. The kind 'measure' is the target's own measure. */
+/** A limit of a plan that a simulation exceeds. 'measure' is the limit that --target names. */
 export interface MissedRule {
   readonly kind: 'unfinished' | 'measure' | 'daily-wait' | 'longest-delay' | 'worst-user';
   /** in ms for 'longest-delay', and in minutes for 'daily-wait' and 'worst-user' */

@@ -19,7 +19,7 @@ export interface Findings {
   readonly finding?: string;
   readonly tables: readonly ResultTable[];
   readonly figures: readonly Figure[];
-  /** the runs that the detailed figures show; by default those of the first setting */
+  /** the runs that the detailed figures show; by default those of the first trace and cluster */
   readonly shownRows?: readonly ResultRow[];
   /** the headline result of each policy; absent if the experiment does not compare policies */
   readonly verdicts?: readonly Verdict[];

@@ -129,7 +129,7 @@ function bestBeside(
     : ` ${best.policy} did best, with ${form(of(best))}.`;
 }
 
-/** The mean loss of time with which a report opens. */
+/** A measure of the time that waiting costs users, which a report's first sentence compares. */
 interface Loss {
   readonly field: ComparedField;
   /** follows "In", in a sentence on a tie */
@@ -142,7 +142,7 @@ interface Loss {
   readonly compare: (own: Verdict, base: Verdict) => string;
 }
 
-/** Logs of batch jobs often name no users, so their loss is counted by job. */
+/** Reports compare minutes lost per user, or the mean wait for batch logs, which may lack users. */
 const LOSSES = {
   cell: {
     field: 'dailyLostMinutes',
