@@ -21,6 +21,9 @@ export function resolveConfig(...layers: readonly PartialConfig[]): Config {
       if (value !== undefined) config[key] = value;
     }
   }
+  // Reserving a host for the oldest cell would override the order that the policy has chosen.
+  if (config['queueOrder'] === 'policy' && layers.every((each) => each.starvationMs === undefined))
+    config['starvationMs'] = 0;
   // A copy, because V8 keeps an object that grew key by key as a slow hash table.
   return { ...config } as unknown as Config;
 }

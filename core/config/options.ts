@@ -296,7 +296,7 @@ export const OPTIONS = {
       unit: 'ms',
       source: 'guess',
       meaning:
-        'after this wait, the oldest waiting cell reserves the next suitable host, and in the fair order any cell jumps the queue; 0: never',
+        'after this wait, the oldest waiting cell reserves the next suitable host, and with queueOrder=fair any cell jumps the queue; 0, the default with queueOrder=policy, means never',
     },
     spreadExtraHosts: {
       default: -1,

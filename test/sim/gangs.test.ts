@@ -63,6 +63,25 @@ test('a stream of small jobs does not starve a job that needs every host', () =>
   assert.is(run(trace, { starvationMs: 0 })('all')[0], 301);
 });
 
+test("no host is reserved against a policy's own order, unless starvationMs is set", () => {
+  const stream = Array.from(
+    { length: 30 },
+    (_, at) => [`s${at}`, at * MINUTE, 3 * MINUTE, 1] as const,
+  );
+  const trace = jobs(...stream, ['all', MINUTE, 60 * MINUTE, 16]);
+  const policy: Policy = {
+    ...batchFcfsPolicy,
+    defaults: { ...batchFcfsPolicy.defaults, queueOrder: 'policy' },
+    order: (a, b) => a.expectedMs - b.expectedMs,
+  };
+  const waitOfAll = (options: PartialConfig) => {
+    const config = buildRunConfig(policy, ZERO_OVERHEAD_OPTIONS, CLUSTER, options);
+    return runCells(trace, policy, config).get('all/0')!.delayMs / MINUTE;
+  };
+  assert.is(waitOfAll({}), 31);
+  assert.ok(waitOfAll({ starvationMs: 5 * MINUTE }) <= 8);
+});
+
 test('hosts that start one by one are kept until a multi-host job has them all', () => {
   const scaling = { fixed: false, minHosts: 0, bufferHosts: 0, emptyHostHoldMs: 0 };
   const [delay, hosts] = run(jobs(['all', 0, MINUTE, 16]), {
@@ -113,10 +132,7 @@ test('a policy sees model, user, priority and deadline, and says what spreading 
       return 1 / hosts;
     },
   };
-  const config = buildRunConfig(policy, ZERO_OVERHEAD_OPTIONS, CLUSTER, {
-    queueOrder: 'policy',
-    starvationMs: 0,
-  });
+  const config = buildRunConfig(policy, ZERO_OVERHEAD_OPTIONS, CLUSTER, { queueOrder: 'policy' });
   const answers = runCells(builder.build({ name: 't', source: 't' }), policy, config);
   assert.equal([...answers.keys()], ['first/0', 'high/0', 'low/0']);
   assert.is(answers.get('first/0')!.tctMs, 4 * MINUTE);

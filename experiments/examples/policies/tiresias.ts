@@ -13,7 +13,7 @@ export default {
   ...POLICIES['batch-fcfs']!,
   name: 'tiresias',
   summary: 'jobs that have had much GPU time give way to the others',
-  defaults: { placement: 'most-loaded', queueOrder: 'policy', starvationMs: 0 },
+  defaults: { placement: 'most-loaded', queueOrder: 'policy' },
   options: { queueGpuHours: { default: 1, meaning: 'service after which a job is demoted' } },
   state: (options) => ({ ...options }),
   order,
