@@ -44,6 +44,7 @@ const LIBRARY_REGRESSIONS = Object.values({
   'a repeat leaves a stuck neighbour for a GPU that cannot hold its variables': 898_428_440,
   'a neighbour begins to wait for memory before the host starts a repeat': 684_573_384,
   "a neighbour closes just before the host's second refusal arrives": 700_001_360,
+  'a heartbeat names the old GPU of a process that moves for its repeat': 147_461_412,
 });
 /** The second run of a cell gets a turn on a whole GPU. */
 const MAX_RUNS = 2;
