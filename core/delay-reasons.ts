@@ -5,11 +5,12 @@
  */
 export const DELAY_REASONS = {
   immediate: 'one of its hosts had GPUs free at once',
-  'executor-reused': 'the host that ran the cell before had GPUs free at once',
+  'executor-reused': "the host that ran the notebook's previous cell had GPUs free at once",
   prewarmed: 'it used a prewarmed container',
   'cold-start': 'a container had to be started',
   migrated: 'none of its hosts had GPUs free, so a replica moved to one that had',
-  'waited-for-own-card': "a neighbour's cell ran on the GPUs that its process is bound to",
+  'waited-for-own-card':
+    'it waited for the GPUs that its kernel is tied to, which another notebook was using',
   'waited-for-gpus': 'no host in service had enough GPUs or GPU memory free',
   'waited-for-cores': 'hosts had enough GPUs free, but too few cores',
   'waited-for-ram': 'hosts had enough GPUs and cores free, but too little RAM',
@@ -27,7 +28,7 @@ export const DELAY_REASONS = {
   'rejected-attempts': 'every attempt to run it failed, as often as the limit allows',
   'rejected-too-large': 'it asks for more than any host has',
   'aborted-executor-lost':
-    'the process that ran it was lost; a live cell that waits for a silent host continues as a new run',
+    'its process was lost; on a live site, a cell that waits for its unreachable host is recorded as aborted, and then again as a new run',
   'aborted-cancelled': 'it was cancelled before it ran',
 } as const;
 
@@ -46,14 +47,15 @@ export const HOST_REFUSALS = {
   'idle-memory': 'too little memory is free',
   'idle-vram': 'too little GPU memory is free',
   'too-small': 'the host is smaller than what the cell asks for',
-  'subscription-limit': 'another kernel would take this host over the limit on oversubscription',
+  'subscription-limit': "adding this kernel would oversubscribe the host's GPUs beyond the limit",
   reserved: 'it is kept for a cell that has waited too long',
-  'would-delay': 'it would delay the first job in the queue',
+  'would-delay': 'running the cell there would delay the first job in the queue',
   avoided: 'this kernel failed to start there a moment ago',
   failing: 'several kernels in a row failed to start there',
-  'replica-starting': 'its replica there has not started yet',
-  'own-cards': "another notebook has the GPUs that the kernel's process there is bound to",
-  yielded: 'its replica there could not take this cell',
+  'replica-starting': "the kernel's replica on this host has not started yet",
+  'own-cards':
+    'the kernel is tied to particular GPUs of this host, and another notebook is using them',
+  yielded: "the kernel's replica on this host was already offered the cell, and declined it",
 } as const;
 
 export type HostRefusal = keyof typeof HOST_REFUSALS;

@@ -61,7 +61,7 @@ const SERVER: FlagTable = {
   users: boundedIntegerOption(
     'users',
     [1, 200],
-    'people who use the server; half and three quarters as many are tried too (default 24)',
+    "number of the server's users; the demo also simulates 50 % and 75 % of this number (default 24)",
   ),
   gpus: boundedIntegerOption('gpus', [1, 16], 'GPUs of the server (default 4)'),
   'gpu-gb': numberOption('gpu-gb', 1, 'memory of each GPU, in GB (default 24)'),
@@ -154,7 +154,7 @@ export function addExperimentCommands(program: CommandParser): void {
   addCommand(
     program,
     'demo',
-    "compare six policies on a day of the paper's cluster, or with --server on one server (npm start)",
+    'compare six policies on one simulated day of the cluster in the NotebookOS paper; with --server, simulate a single GPU server instead, as `npm start` does',
     {
       seed: integerOption('seed', 0, 'random seed of the workload and the simulation', {
         default: '1',
@@ -183,7 +183,7 @@ function addExperimentGroup(program: CommandParser): void {
     addCommand(
       group,
       'show <file>',
-      "list an experiment's runs, their keys and existing results",
+      "list an experiment's runs, with the hash (key) that identifies each run and any results that it already has",
       { ...STUDY, out: stringOption('folder in which to look for existing results') },
       run('showExperiment'),
       EXPERIMENT,

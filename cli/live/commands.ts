@@ -97,7 +97,7 @@ function addServing(program: CommandParser, load: PolicyLoader): void {
   addCommand(
     program,
     'up',
-    "serve notebooks with this machine's GPUs, or with simulated ones if it has none or simulates several hosts",
+    "serve notebooks with this machine's GPUs; the GPUs are simulated if the machine has none, or if you simulate several hosts",
     UP_FLAGS,
     async (given) => (await import('./serve/up-actions.ts')).serveGatewayAndHosts(given, load),
   );
@@ -111,7 +111,7 @@ function addServing(program: CommandParser, load: PolicyLoader): void {
       ...SHARED_FLAGS,
       ...DOCKER_FLAGS,
       'one-time-link': booleanOption(
-        'print a link that signs in one browser instead of the token, so that the token stays out of logs',
+        'instead of printing the token, print a sign-in link that works once, so that the token stays out of logs',
       ),
     },
     async (given) => (await import('./serve/serve-actions.ts')).serveGateway(given, load),
@@ -225,9 +225,12 @@ function addInspecting(program: CommandParser): void {
     'output <kernel>',
     'write the cell outputs that the server has kept for a kernel into a notebook file',
     {
-      into: stringOption('the .ipynb file; cells are found by id or source', {
-        demandOption: true,
-      }),
+      into: stringOption(
+        'the .ipynb file to write the outputs into; each output goes to the cell with the same id or source code',
+        {
+          demandOption: true,
+        },
+      ),
     },
     inspect('saveOutput'),
     KERNEL,
@@ -360,7 +363,14 @@ function addFaultGroup(program: CommandParser): void {
     fault(
       'yield-next <kernel>',
       "make a kernel's copies (replicas) refuse its next cell",
-      { times: integerOption('times', 1, 'number of refusals', { default: '1' }) },
+      {
+        times: integerOption(
+          'times',
+          1,
+          "how many times each of the kernel's replicas refuses to run a cell",
+          { default: '1' },
+        ),
+      },
       KERNEL,
     );
     fault(
@@ -429,7 +439,11 @@ function addKernelspecGroup(program: CommandParser): void {
         // nbclient's --HistoryManager options. Our kernelspec puts `--` before those arguments.
         'run <file> [ignored..]',
         'connect a local Jupyter client to a NotebookOS kernel; the kernelspec runs this command for you',
-        { spec: stringOption('kernelspec of the gateway') },
+        {
+          spec: stringOption(
+            'name of the kernelspec to start, among those that the gateway offers',
+          ),
+        },
         async (given) => (await import('./kernelspec/actions.ts')).runKernelspecRelay(given),
         { file: { type: 'string', describe: 'connection file', demandOption: true } },
       );
@@ -470,7 +484,7 @@ function addImageGroup(program: CommandParser): void {
           'unix:///PATH or tcp://HOST:PORT (default: $DOCKER_HOST, else the usual one)',
         ),
         tag: stringOption(
-          'name of the image (default notebookos/kernel:2, with Python 3.15; :1, with Python 3.11, if the engine has only that)',
+          'name of the image (default notebookos/kernel:2, with Python 3.15; but notebookos/kernel:1, with Python 3.11, if Docker has only that image)',
         ),
         base: stringOption('Debian base image (default debian:bookworm-slim)'),
         bootstrap: booleanOption(

@@ -53,7 +53,7 @@ export function addSimulationCommands(program: CommandParser): void {
       cell: integerOption(
         'cell',
         0,
-        'number of the cell: in a run from 0, else as its notebook shows it',
+        'number of the cell: counted from 0 in a finished run, or as shown in a live notebook',
       ),
       trace: stringOption('new path of the trace, if it has moved'),
     },
@@ -131,7 +131,7 @@ function addStep(program: CommandParser): void {
     {
       trace: stringOption('file or folder of the trace', { demandOption: true }),
       policy: stringOption(
-        'name or file of the policy that makes the decisions that your program does not; with shared, your program chooses GPUs',
+        'name or file of the policy that makes all decisions that your program leaves to it; with --policy shared, your program chooses GPUs instead of hosts',
         { default: 'batch-fcfs' },
       ),
       ...runFlags,
@@ -180,7 +180,7 @@ function addPlan(program: CommandParser): void {
       ),
       wait: stringOption('with --users: the most that a user may wait in a week (default 2h)'),
       policies: stringOption(
-        'names or files, separated by commas (default: auto,reservation,notebookos, and batch-fcfs or with --users fair; with --trace: auto,culling,culling-saved,reservation,notebookos,plain-sharing, and batch queues for a log of jobs)',
+        'policies to compare, as names or files separated by commas. By default, the policies are auto,reservation,notebookos,batch-fcfs. With --users, the default policies are auto,reservation,notebookos,fair. With --trace, the default policies are auto,culling,culling-saved,reservation,notebookos,plain-sharing. If --trace is a log of jobs, the policies batch-easy and batch-fcfs are compared too, and for a batch cluster only those two',
       ),
       seeds: boundedIntegerOption(
         'seeds',

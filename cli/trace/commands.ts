@@ -98,8 +98,16 @@ export function addTraceCommands(program: CommandParser): void {
           hours: numberOption('hours', 0, 'length of the trace; whole days for lab and class', {
             default: '17.5',
           }),
-          cells: integerOption('cells', 1, 'total number of cells, if --hours is 720 or more'),
-          peak: numberOption('peak', 0, 'most GPUs reserved at once, if --hours is below 720'),
+          cells: integerOption(
+            'cells',
+            1,
+            'total number of cells to generate; allowed only for long traces, with --hours 720 or more',
+          ),
+          peak: numberOption(
+            'peak',
+            0,
+            'most GPUs that the open sessions may request together; allowed only for short traces, with --hours below 720',
+          ),
           'gap-factor': numberOption(
             'gap-factor',
             0,

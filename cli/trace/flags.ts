@@ -80,7 +80,7 @@ export const TRACE_SAMPLING_FLAGS: FlagTable = {
   peak: numberOption(
     'peak',
     0,
-    'keep only as many sessions as together reserve at most this many GPUs at any moment',
+    'leave out sessions, so that the open sessions never request more than this many GPUs in total',
   ),
 };
 

@@ -24,7 +24,7 @@ export const GPU_OPTIONS = defineOptionGroup('cards', {
     unit: 'MB',
     source: 'code',
     meaning:
-      "memory of each shared GPU, unless its host type has gpuSizesMb or its host reports it; 0: the type's vramMb, divided among its GPUs",
+      "memory of each shared GPU; 0: the host type's vramMb divided by its number of GPUs. Sizes that a host reports, or that gpuSizesMb lists, take precedence",
   },
   growthCells: {
     default: 3,
@@ -40,7 +40,7 @@ export const GPU_OPTIONS = defineOptionGroup('cards', {
     max: 100,
     source: 'guess',
     meaning:
-      "during a cell, a notebook's GPU memory is higher by a random share between 0 and this, unless the trace gives the peak",
+      "most extra GPU memory that a simulated cell uses while it runs, as a share of its notebook's usual memory; each cell draws a random amount up to this, unless the trace gives its peak",
   },
   oversizedShare: {
     default: 0.005,
@@ -48,7 +48,7 @@ export const GPU_OPTIONS = defineOptionGroup('cards', {
     max: 1,
     source: 'guess',
     meaning:
-      'share of short cells whose batch is so large that it fills their shared GPU, unless the trace gives their peak memory',
+      'share of short cells that fill their shared GPU, as if the user had chosen too large a batch size; ignored for sessions whose peak memory is in the trace',
   },
   scriptShare: {
     default: 0.1,
@@ -56,7 +56,7 @@ export const GPU_OPTIONS = defineOptionGroup('cards', {
     max: 1,
     source: 'guess',
     meaning:
-      'share of sessions that use a shared GPU only through scripts, unless the trace gives their peak memory',
+      'share of sessions that use a shared GPU only through scripts, as with `!python train.py`; ignored for sessions whose peak memory is in the trace',
   },
   stayingShare: {
     default: 0.33,
@@ -64,7 +64,7 @@ export const GPU_OPTIONS = defineOptionGroup('cards', {
     max: 1,
     source: 'measured',
     meaning:
-      'share of the sessions that never leave a shared GPU, because a move would lose something',
+      'with shared GPUs: share of sessions that are never moved to another GPU or host, because they hold state that cannot be saved',
   },
   cellGpuLoad: {
     default: 0,
@@ -106,7 +106,7 @@ export const GPU_OPTIONS = defineOptionGroup('cards', {
     unit: 'MB',
     source: 'code',
     meaning:
-      "RAM for the GPU memory that is moved off a host's GPUs; -1: a quarter of its RAM, or with gpuSharing all that it can spare (simulated: three quarters)",
+      "most RAM per host for holding memory moved off its GPUs; -1: a quarter of the host's RAM. If GPUs are shared, -1 means all the RAM that the host can spare (in the simulator, three quarters)",
   },
   parkedMoves: {
     default: false,
@@ -120,14 +120,14 @@ export const GPU_OPTIONS = defineOptionGroup('cards', {
     unit: 'ms',
     source: 'code',
     meaning:
-      "how long a cell waits for its kernel's busy GPUs before moving to others, unless the cell on them has already run longer; -1: about as long as a restart, or loading on a standby replica with room, would take",
+      "if another notebook is using a kernel's GPUs: how long the kernel's cell waits before it moves to other GPUs; -1: about as long as the move would take. A cell does not wait for another that has already run longer than this limit",
   },
   pinnedCardWaitMs: {
     default: 60_000,
     unit: 'ms',
     source: 'code',
     meaning:
-      "how long a cell waits for its kernel's busy GPUs if its process cannot be restarted, however long the cell on them has run",
+      "if another notebook is using a kernel's GPUs, and the kernel's process cannot be restarted elsewhere: how long the kernel's cell waits for those GPUs",
   },
   gpuContextMb: {
     default: 500,
@@ -141,7 +141,7 @@ export const GPU_OPTIONS = defineOptionGroup('cards', {
     unit: 'ms',
     source: 'guess',
     meaning:
-      "fixed time to move a process's GPU memory to RAM: starting NVIDIA's checkpointer (2.3 to 2.7 s in its report), plus 0.4 s",
+      "fixed part of the time to move a process's GPU memory to RAM. The default is 0.4 s plus the start-up of NVIDIA's checkpoint tool, which NVIDIA measured at 2.3 to 2.7 s",
   },
   parkGbPerS: {
     default: 3,
@@ -158,7 +158,7 @@ export const GPU_OPTIONS = defineOptionGroup('cards', {
     unit: 'ms',
     source: 'guess',
     meaning:
-      "fixed time to move a process's memory back to the GPU, including another start of the checkpointer",
+      "fixed part of the time to move a process's memory from RAM back to the GPU, including the start-up of NVIDIA's checkpoint tool",
   },
   unparkGbPerS: {
     default: 3,
@@ -196,7 +196,8 @@ export const GPU_OPTIONS = defineOptionGroup('cards', {
     fraction: true,
     unit: 'MB',
     source: 'guess',
-    meaning: "a kernel's variables are saved after every cell up to this size",
+    meaning:
+      "if a kernel's variables take at most this much memory, they are saved after every cell",
   },
   saveShare: {
     default: 0.1,
@@ -217,7 +218,8 @@ export const GPU_OPTIONS = defineOptionGroup('cards', {
     fraction: true,
     max: 1,
     source: 'guess',
-    meaning: 'share of sessions with a value that a restart would lose',
+    meaning:
+      'share of sessions that hold a variable that cannot be saved, so that the scheduler cannot restart their process without losing it',
   },
   unparkableShare: {
     default: 0,

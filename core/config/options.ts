@@ -245,7 +245,7 @@ export const OPTIONS = {
       max: 1_000_000,
       source: 'code',
       meaning:
-        'upper bound of the limit on oversubscribing GPUs; also the limit while no GPU is busy',
+        "highest value that the scheduler's adaptive limit on GPU oversubscription may take; this value also applies while no GPU is busy",
     },
     subscriptionSamples: {
       default: 5,
@@ -253,7 +253,7 @@ export const OPTIONS = {
       unit: 'samples',
       source: 'code',
       meaning:
-        'samples of demanded / busy GPUs that are averaged into the limit on oversubscription; 0: always use maxSubscriptionRatio',
+        'number of recent samples that are averaged to set the limit on oversubscription; a sample is demanded GPUs divided by busy GPUs; 0: the limit is always maxSubscriptionRatio',
     },
   }),
   ...defineOptionGroup('execution', {
@@ -283,7 +283,7 @@ export const OPTIONS = {
       choices: ['fifo', 'sjf', 'policy', 'fair'],
       source: 'code',
       meaning:
-        "order of waiting cells; fifo: by arrival; sjf: shortest first; policy: by the policy's function `order`; fair: by recent GPU use, and users take turns under any policy",
+        "order of waiting cells; fifo: by arrival; sjf: shortest first; policy: by the scheduling policy's function `order`; fair: users with low recent GPU use go first, and users take turns (with any scheduling policy)",
     },
     strictOrder: {
       default: false,
@@ -296,7 +296,7 @@ export const OPTIONS = {
       unit: 'ms',
       source: 'guess',
       meaning:
-        'after this wait, the oldest waiting cell reserves the next suitable host, and with queueOrder=fair any cell jumps the queue; 0, the default with queueOrder=policy, means never',
+        'wait after which the oldest waiting cell reserves the next suitable host. With queueOrder=fair, every cell that has waited this long also jumps the queue; 0: never (the default with queueOrder=policy)',
     },
     spreadExtraHosts: {
       default: -1,
@@ -329,7 +329,7 @@ export const OPTIONS = {
       unit: 'ms',
       source: 'guess',
       meaning:
-        'while a kernel has unsaved changes, how long its next cell waits for the host that has them',
+        "if a kernel's latest variables are not saved yet, and so exist on one host only: how long its next cell waits for room on that host",
     },
     retryAborted: {
       default: true,
@@ -466,7 +466,8 @@ export const OPTIONS = {
       type: 'quantiles',
       unit: 'ms',
       source: 'guess',
-      meaning: "time to replicate a cell's changes before its reply; when empty: raftCommitMs",
+      meaning:
+        "distribution of the time to replicate a cell's changes before the cell is answered; []: as raftCommitMs",
     },
     executorChangeMs: {
       default: [] as LatencyQuantiles,
@@ -474,14 +475,15 @@ export const OPTIONS = {
       unit: 'ms',
       source: 'guess',
       meaning:
-        'time to hand a kernel and its variables to another replica; when empty: raftCommitMs. With a pool of containers: time to start in one that the session had left',
+        'distribution of the time to hand a kernel and its variables to another replica; []: as raftCommitMs. Under policies with a container pool, executorChangeMs is the time to re-enter a container that the session used earlier',
     },
     soloStartMs: {
       default: [] as LatencyQuantiles,
       type: 'quantiles',
       unit: 'ms',
       source: 'guess',
-      meaning: 'time to start a cell in an unreplicated kernel; when empty: none',
+      meaning:
+        'distribution of the time to start a cell in a kernel that has only one replica; []: no delay',
     },
     soloCommitMs: {
       default: [] as LatencyQuantiles,
@@ -489,7 +491,7 @@ export const OPTIONS = {
       unit: 'ms',
       source: 'guess',
       meaning:
-        "time to record a cell's changes before its reply, in an unreplicated kernel; when empty: none",
+        "distribution of the time to save a cell's changes before the cell is answered, in a kernel that has only one replica; []: no delay",
     },
     requestHopMs: {
       default: [] as LatencyQuantiles,
@@ -497,14 +499,14 @@ export const OPTIONS = {
       unit: 'ms',
       source: 'guess',
       meaning:
-        'latency from the client to the scheduler; when empty: uniform from gatewayMinMs to gatewayMaxMs',
+        'distribution of the latency from the client to the scheduler; []: uniform from gatewayMinMs to gatewayMaxMs',
     },
     replyHopMs: {
       default: [] as LatencyQuantiles,
       type: 'quantiles',
       unit: 'ms',
       source: 'guess',
-      meaning: 'latency of a reply to the client; when empty: drawn like requestHopMs',
+      meaning: 'distribution of the latency of a reply to the client; []: drawn like requestHopMs',
     },
     migrationMs: {
       default: [] as LatencyQuantiles,
@@ -512,28 +514,31 @@ export const OPTIONS = {
       unit: 'ms',
       source: 'guess',
       meaning:
-        'time to move a replica, apart from its variables; when empty: migrationCommits Raft commits',
+        'distribution of the time to move a replica, not counting the transfer of its variables; []: the time of several Raft commits, as many as migrationCommits says',
     },
     stateReadMs: {
       default: [] as LatencyQuantiles,
       type: 'quantiles',
       unit: 'ms',
       source: 'guess',
-      meaning: 'time to read large variables; when empty: from their size and storeReadMbPerS',
+      meaning:
+        'distribution of the time to read large variables; []: computed from their size and storeReadMbPerS',
     },
     stateWriteMs: {
       default: [] as LatencyQuantiles,
       type: 'quantiles',
       unit: 'ms',
       source: 'guess',
-      meaning: 'time to write large variables; when empty: from their size and storeWriteMbPerS',
+      meaning:
+        'distribution of the time to write large variables; []: computed from their size and storeWriteMbPerS',
     },
     coldStartMs: {
       default: [] as LatencyQuantiles,
       type: 'quantiles',
       unit: 'ms',
       source: 'guess',
-      meaning: 'time to start a new container; when empty: log-normal around coldStartMedianMs',
+      meaning:
+        'distribution of the time to start a new container; []: log-normal around coldStartMedianMs',
     },
     poolStartMs: {
       default: [] as LatencyQuantiles,
@@ -541,7 +546,7 @@ export const OPTIONS = {
       unit: 'ms',
       source: 'guess',
       meaning:
-        'time to start a container in advance, for the pool; when empty: as any new container',
+        'distribution of the time to start a container in advance, for the pool; []: as for any new container',
     },
     prewarmedStartMs: {
       default: [] as LatencyQuantiles,
@@ -549,7 +554,7 @@ export const OPTIONS = {
       unit: 'ms',
       source: 'guess',
       meaning:
-        'time to put a prewarmed container to use; when empty: uniform from prewarmedMinMs to prewarmedMaxMs',
+        'distribution of the time to put a prewarmed container to use; []: uniform from prewarmedMinMs to prewarmedMaxMs',
     },
     renewalMs: {
       default: [] as LatencyQuantiles,
@@ -557,7 +562,7 @@ export const OPTIONS = {
       unit: 'ms',
       source: 'guess',
       meaning:
-        'time to reset a pool container after a session has used it, during which it takes as long to start as a new one; when empty: none',
+        'distribution of the time to reset a pool container after a session has used it; []: no time. A session that takes the container before the reset is over waits for a cold start',
     },
     openingStartMs: {
       default: [] as LatencyQuantiles,
@@ -565,7 +570,7 @@ export const OPTIONS = {
       unit: 'ms',
       source: 'guess',
       meaning:
-        "time to start a kernel's container while no cell waits for it; when empty: as any other start",
+        "distribution of the time to start a kernel's container before any cell needs it, as when a notebook opens; []: the usual cold or prewarmed start time",
     },
     migrationCommits: {
       default: 3,
@@ -712,7 +717,7 @@ export const OPTIONS = {
       choices: ['trace', 'options'],
       source: 'code',
       meaning:
-        "where the size of a session's model and large variables comes from; trace: its `gpu_memory_mb`, if any; options: `modelSizesMb` and `stateMedianMb` (the default if you set `modelSizesMb`)",
+        "where the size of a session's model and large variables comes from; trace: from the trace's `gpu_memory_mb`, if present; options: from `modelSizesMb` and `stateMedianMb`. Setting `modelSizesMb` changes the default to `options`",
     },
     datasetSizesMb: {
       default: {
@@ -852,7 +857,7 @@ export const OPTIONS = {
       choices: ['error', 'drop', 'clip', 'spread'],
       source: 'code',
       meaning:
-        'what happens to a cell larger than any host; drop: it is left out; clip: it is shrunk to the largest host; error: it runs on several hosts if the policy can, else the trace is refused; spread: likewise, else it is left out',
+        'what happens to a cell larger than any host; drop: it is left out; clip: it is shrunk to the largest host; spread: it runs on several hosts, or is left out if the policy cannot do that; error: like spread, but the trace is refused instead of leaving the cell out',
     },
   }),
   ...defineOptionGroup('output', {

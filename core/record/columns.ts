@@ -111,7 +111,10 @@ export const CELL_COLUMNS: readonly ReportColumn[] = [
     "1 if the cell ran in the same replica (or container) as its kernel's previous cell",
   ),
   integer('attempts', 'attempts to run the cell, at least 1'),
-  integer('migrations', 'kernel copies moved so that the cell could run'),
+  integer(
+    'migrations',
+    'times that the kernel, or one replica of it, moved to another host so that the cell could run',
+  ),
   integer('host', 'number of the host that ran the cell; -1 if it never ran'),
   integer('replica', 'which copy of the kernel ran the cell; -1 if it never ran'),
   integer(
@@ -198,7 +201,7 @@ export const TIMELINE_COLUMNS: readonly ReportColumn[] = [
   ),
   number(
     'subscription_limit',
-    'limit on oversubscription when kernels are placed: a moving average of demanded / busy GPUs',
+    'highest subscription_ratio allowed on a host that gets a new kernel; it follows the recent average of demanded GPUs divided by busy GPUs',
   ),
   integer('sessions_open', 'open sessions'),
   integer('executions_running', 'cells that hold GPUs'),
@@ -227,17 +230,20 @@ export const GPU_COLUMNS: readonly ReportColumn[] = [
   integer('parked_mb', 'memory that idle processes have moved from this GPU to RAM'),
   integer(
     'queued_mb',
-    'GPU memory that waiting cells are known to lack (only in rows with host -1)',
+    "total GPU memory that waiting cells need, as far as it is known (only in each sample's extra row for the queue)",
   ),
   number(
     'load_gpus',
     "sum of the shares of the GPU's time that its running cells would use alone; above 1 they slow each other; empty if a share is not measured",
   ),
   integer('running_cells', 'cells and other work that run on the GPU'),
-  integer('waiting_cells', 'cells that wait for GPUs (only in rows with host -1)'),
+  integer(
+    'waiting_cells',
+    "cells that wait for GPUs (only in each sample's extra row for the queue)",
+  ),
   integer(
     'new_oom_errors',
-    'out-of-memory errors since the previous sample (only in rows with host -1)',
+    "out-of-memory errors since the previous sample (only in each sample's extra row for the queue)",
   ),
 ];
 
@@ -313,8 +319,14 @@ export const SUMMARY_COLUMNS: readonly ReportColumn[] = [
     'reuse_share',
     "share of completed cells, except each session's first, that ran in the same replica or container as the previous cell",
   ),
-  integer('migrations', 'kernel copies moved so that a cell could run'),
-  integer('drain_migrations', 'kernel copies moved off hosts that were released'),
+  integer(
+    'migrations',
+    'times that a kernel, or one replica of it, moved to another host so that a cell could run',
+  ),
+  integer(
+    'drain_migrations',
+    'times that a kernel, or one replica of it, moved off a host so that the host could be released',
+  ),
   integer('failed_migrations', 'migrations that failed'),
   integer('cold_starts', 'containers that had to be started from scratch'),
   integer('warm_starts', 'containers used that had been started in advance'),
@@ -383,7 +395,7 @@ export const SUMMARY_COLUMNS: readonly ReportColumn[] = [
     number('fragment_gpu_hours', 'GPU-hours of free GPUs on partly used hosts'),
     number(
       'standby_gpu_hours',
-      'GPU-hours of idle hosts that are kept only because their kernel copies have nowhere to go',
+      'GPU-hours of idle hosts that cannot be released, because no other host can take the kernel replicas on them',
     ),
     number('buffer_gpu_hours', 'GPU-hours of idle hosts, except those in standby_gpu_hours'),
     integer(
@@ -412,15 +424,15 @@ export const SUMMARY_COLUMNS: readonly ReportColumn[] = [
     number('suspended_hours', 'time that cells were suspended after their start, added up'),
     number(
       'worst_user_start_wait_hours',
-      'the part of worst_user_waited_hours before cells started',
+      'for the user who waited most in total: hours spent waiting for cells to start',
     ),
     number(
       'worst_user_suspended_hours',
-      'the part of worst_user_waited_hours in which cells were paused',
+      "for the user who waited most in total: hours for which that user's cells were paused",
     ),
     number(
       'work_gpu_hours',
-      'work done: as busy_gpu_hours, but with run times on a host of speed 1',
+      'work done: GPUs x run time of the cells, converted to the speed of the machine on which the trace was recorded',
     ),
     number(
       'trace_end_work_gpu_hours',
@@ -445,7 +457,7 @@ export const SUMMARY_COLUMNS: readonly ReportColumn[] = [
     ),
     integer(
       'oom_errors',
-      'runs that failed for lack of memory on a shared GPU, without simulated oversized batches',
+      'times that a cell ran out of memory on a shared GPU; simulated cells whose batch is too large for any GPU are not counted',
     ),
     integer('gpu_moves', 'idle processes restarted on another GPU, to get away from a long cell'),
     integer(

@@ -21,7 +21,7 @@ const HOST = {
   ],
   reportBytes: [
     16 * 2 ** 20,
-    "most bytes of old cell replies and variable names in a host's status report; the largest are shortened",
+    "size limit for the variable names and past cell replies in a host's status report to the gateway; above it, the kernels with the most data are shortened first",
   ],
   handOverMs: [0, 'time that a stopping agent gives cells to finish and kernels to move; 0: none'],
   timeLimitMs: [
@@ -42,7 +42,7 @@ const HOST = {
   ],
   gpuCopyMb: [
     -1,
-    "RAM per GPU for copies of tensors that are being saved; the rest goes to disk; -1: an eighth of the host's RAM for all GPUs",
+    "most RAM per GPU for staging tensors while they are saved; tensors that do not fit are staged on disk; -1: an eighth of the host's RAM, divided among its GPUs",
     { min: -1 },
   ],
   gpuFreeMs: [

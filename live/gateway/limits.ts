@@ -17,12 +17,12 @@ const MIB = 1024 * 1024;
 const SLEEP = {
   hibernateAfterMin: [
     60,
-    'idle time until a kernel on a rented machine hibernates, if it would lose nothing; 0: never',
+    'idle time until a kernel on a rented machine hibernates, if all its state can be saved; 0: never',
     ZERO_ALLOWED_BOUNDS,
   ],
   keepAwakeDays: [
     -1,
-    'on fixed hosts, a kernel that would lose nothing hibernates when memory is short, or after this idle time; -1: no time limit; 0: use hibernateAfterMin instead',
+    'idle time until a kernel on one of your own (not rented) hosts hibernates, if all its state can be saved. It hibernates sooner if RAM is short; -1: only if RAM is short; 0: use hibernateAfterMin instead',
     { type: 'number', min: -1 },
   ],
   hibernatePinnedAfterMin: [
@@ -210,7 +210,7 @@ const JOBS = {
   jobKillMs: [10_000, 'time between SIGTERM and SIGKILL for a cancelled job'],
   jobClientMs: [
     300_000,
-    "time without a client until a job's input is closed, and `nbos shell` or an idle GPU terminal ends",
+    "how long a job's client may be disconnected before the job's input is closed. After the same time, `nbos shell` and idle GPU terminals are ended",
     { min: 60_000 },
   ],
 } as const;

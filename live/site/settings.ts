@@ -63,10 +63,14 @@ const FLAG_ONLY = { member: false } as const;
 
 /** Settings that both gateways and hosts use. They are at the top level of the site file. */
 export const SHARED_SETTINGS = {
-  config: setting('text', 'site file (default for a gateway: the previous one)', {
-    member: false,
-    stored: 'site.path',
-  }),
+  config: setting(
+    'text',
+    "site file (a gateway's default: the file with which it was last started)",
+    {
+      member: false,
+      stored: 'site.path',
+    },
+  ),
   set: setting('texts', 'set options, as key=value …', FLAG_ONLY),
   workspace: setting(
     'path',
@@ -103,7 +107,7 @@ export const DOCKER_SETTING_DEFINITIONS = {
   ),
   image: setting(
     'text',
-    `image of kernels; a new site of nbos install or nbos up --docker gets ${DEFAULT_IMAGE}`,
+    `container image of kernels. nbos install and nbos up --docker set it to ${DEFAULT_IMAGE} when they create a site; any other site keeps the older image`,
     {
       default: image,
       stored: 'docker.image',
@@ -207,7 +211,7 @@ export const GATEWAY_SETTINGS = {
   ),
   policy: setting(
     'nameOrPath',
-    'name of a policy, or path of a .ts or .js file; a site with real GPUs gets auto',
+    'name of a policy, or path of a .ts or .js file; a site with real GPUs uses `auto` unless you set this',
     {
       default: 'notebookos',
       stored: 'policy',
@@ -220,7 +224,7 @@ export const GATEWAY_SETTINGS = {
   ),
   hosts: setting(
     'positive',
-    'number of hosts (default 1 for a plain nbos up, and otherwise 4); with --listen, an optional limit (16 with autoscaling)',
+    'number of hosts to start (default 1 for a plain nbos up, otherwise 4). With --listen, it is the most hosts that may join (default 1000, or 16 with autoscaling)',
   ),
   'min-hosts': setting(
     'count',
@@ -231,12 +235,12 @@ export const GATEWAY_SETTINGS = {
   ),
   'gpus-per-host': setting(
     'count',
-    'simulated GPUs of a host (default 2); with --listen, an optional limit, or the GPUs of a rented machine',
+    'number of simulated GPUs per host (default 2). With --listen, it is the most GPUs to use on each host that joins, or the number of GPUs of each rented machine',
   ),
   'gpu-device': setting('texts', GPU_DEVICE),
   'take-gpus': setting(
     'text',
-    'when cells take GPUs: when-needed, always, or auto: when-needed if GPUs are real',
+    'which cells get GPUs: `always` gives them to every cell, and `when-needed` only to cells that need them. `auto` means `when-needed` if the GPUs are real, and otherwise `always`',
     { default: 'auto', stored: 'takeGpus' },
   ),
   'kernel-spec': setting('text', 'kernelspec for clients that name none', { stored: 'kernelSpec' }),
@@ -274,7 +278,7 @@ export const MULTI_HOST_SETTINGS = {
   listen: setting('text', 'ADDRESS:PORT on which hosts of other machines join'),
   'listen-after-invite': setting(
     'text',
-    'like --listen, for a gateway that is also a host, but ADDRESS:PORT opens only when the first host is invited',
+    'ADDRESS:PORT on which other machines join a gateway that also runs kernels; the port stays closed until you first run nbos invite',
   ),
   keys: setting(
     'path',
@@ -302,13 +306,16 @@ export const AGENT_SETTINGS = {
   host: setting('text', 'id of the host, such as h1 (with --join: that of its keys)', FLAG_ONLY),
   data: setting(
     'path',
-    "data directory (default ~/.local/share/nbos); invited hosts ignore the site file's",
+    "the host's data directory (default ~/.local/share/nbos); a host that joined through nbos invite does not take it from the site file",
   ),
   join: setting(
     'commaList',
-    "HOST:PORT of each gateway's --listen (default in a site file: from gateway.listen and url)",
+    "HOST:PORT on which each gateway listens for hosts (default: the site file's gateway.listen; if that is a wildcard address, the host name comes from gateway.url)",
   ),
-  keys: setting('path', 'key file of the host, made by nbos keys; invited hosts have their own'),
+  keys: setting(
+    'path',
+    'key file of the host, made by nbos keys; not needed on a host that joined through nbos invite',
+  ),
   advertise: setting(
     'text',
     'ADDRESS[:PORT] at which other hosts reach this one (default: the address from which it reaches --join)',
@@ -320,7 +327,10 @@ export const AGENT_SETTINGS = {
   ),
   'gpus-per-host': setting('count', "simulated GPUs, in place of the host's own"),
   'gpu-device': setting('texts', GPU_DEVICE),
-  'trust-network': setting('switch', 'let a host join although it runs kernels without containers'),
+  'trust-network': setting(
+    'switch',
+    "let a host without containers join; use it only if you trust all users to run code under the agent's Unix account",
+  ),
 };
 
 export const ALL_GATEWAY_SETTINGS = {

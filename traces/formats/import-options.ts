@@ -70,7 +70,8 @@ export const IMPORT_OPTIONS = {
     default: 'auto',
     choices: ['auto', 'jobs', 'users', 'gaps'],
     of: 'tables of jobs',
-    meaning: "make a session of each job, of all of a user's jobs, or of jobs in close succession",
+    meaning:
+      'how jobs are grouped into notebook sessions: `jobs` makes one session per job, `users` one per user, `gaps` one per series of consecutive jobs, and `auto` guesses from the table',
   },
   partitions: {
     flag: 'partitions',
@@ -116,7 +117,7 @@ export const IMPORT_OPTIONS = {
     flag: 'gpu-tres',
     type: 'text',
     default: '',
-    of: 'Slurm, PBS, kubernetes, --gpu-metrics',
+    of: 'logs of Slurm, PBS and Kubernetes, and for --gpu-metrics',
     meaning:
       "resources that are GPUs or parts of one, such as gres/shard=1/8, or 1001 in Slurm's database",
   },
@@ -124,7 +125,7 @@ export const IMPORT_OPTIONS = {
     flag: 'gpu-metrics',
     type: 'text',
     default: '',
-    of: 'jupyterhub, Slurm, kubernetes',
+    of: 'logs of JupyterHub, Slurm and Kubernetes',
     meaning: "path of Prometheus' answer to a range query for DCGM_FI_DEV_GPU_UTIL",
   },
   serverGpus: {
@@ -133,7 +134,7 @@ export const IMPORT_OPTIONS = {
     default: 1,
     min: 1,
     max: 1_000,
-    of: 'jupyterhub without --gpu-metrics',
+    of: '--format jupyterhub without --gpu-metrics',
     meaning: "number of GPUs of each user's Jupyter server",
   },
   busyShare: {
@@ -142,15 +143,16 @@ export const IMPORT_OPTIONS = {
     default: 0.25,
     min: 0,
     max: 1,
-    of: 'jupyterhub without --gpu-metrics',
-    meaning: "share of a server's time in which cells run; 0.25 is the median of AdobeTrace",
+    of: '--format jupyterhub without --gpu-metrics',
+    meaning:
+      "share of each Jupyter server's time in which cells are assumed to run; the default, 0.25, is the median of a published notebook trace, AdobeTrace",
   },
   gpuNotebooks: {
     flag: 'gpu-notebooks',
     type: 'choice',
     default: 'auto',
     choices: ['auto', 'all'],
-    of: 'notebooks',
+    of: '--format notebooks',
     meaning:
       'which notebooks use a GPU; auto leaves out those whose settings and code show no sign of one',
   },
@@ -161,8 +163,8 @@ export const IMPORT_OPTIONS = {
     default: 120_000,
     min: 0,
     max: YEAR_MS,
-    of: 'joined jobs, runs, notebooks, cut sessions',
-    meaning: 'how long before its first cell a session opens, if the source does not say',
+    of: '--format run or notebooks, and for sessions made by grouping jobs or by splitting',
+    meaning: "time from a session's opening to its first cell, where the input does not record it",
   },
   endPadMs: {
     flag: 'end-pad',
@@ -171,8 +173,9 @@ export const IMPORT_OPTIONS = {
     default: 0,
     min: 0,
     max: YEAR_MS,
-    of: 'joined jobs, runs, notebooks, cut sessions',
-    meaning: 'how long after its last cell ends a session closes, if the source does not say',
+    of: '--format run or notebooks, and for sessions made by grouping jobs or by splitting',
+    meaning:
+      "time from the end of a session's last cell to its closing, where the input does not record it",
   },
   splitGapHours: {
     flag: 'split-gap',
@@ -203,8 +206,8 @@ export const IMPORT_OPTIONS = {
     default: 1,
     min: 0,
     max: 0x7fffffff,
-    of: 'times in minutes, template, jupyterhub',
-    meaning: 'random seed for --sample, and for the seconds added to times given in whole minutes',
+    meaning:
+      'random seed of the import; it chooses the sessions of --sample, the cells estimated from a JupyterHub log, and the seconds added to times given in whole minutes',
   },
   oversize: {
     flag: 'oversize',
@@ -212,14 +215,15 @@ export const IMPORT_OPTIONS = {
     default: 'error',
     choices: ['error', 'drop', 'clip', 'spread'],
     meaning:
-      'what to do with cells that need more than any host has; error and spread let batch policies run them on several hosts, and spread drops the rest',
+      'what to do with a cell larger than any host (drop: omit it; clip: shrink it; spread: run it on several hosts if the policy can, else omit it; error: run it on several hosts if the policy can, else fail)',
   },
   sample: {
     flag: 'sample',
     type: 'boolean',
     default: false,
-    of: 'template',
-    meaning: 'keep only the fraction of sessions that the file asks for',
+    of: '--format template',
+    meaning:
+      'if the workload JSON file specifies a fraction of sessions to sample, keep only that fraction',
   },
   rawIntervalS: {
     flag: 'raw-interval',
@@ -228,8 +232,8 @@ export const IMPORT_OPTIONS = {
     default: 0,
     min: 0,
     max: 86_400,
-    of: 'raw',
-    meaning: "time between samples (0: the file's most common step)",
+    of: '--format raw',
+    meaning: 'time between the utilisation samples in the input (0: detect the most common step)',
   },
   rawThresholdPct: {
     flag: 'raw-threshold',
@@ -238,46 +242,43 @@ export const IMPORT_OPTIONS = {
     default: 0,
     min: 0,
     max: 100,
-    of: 'raw, --gpu-metrics',
+    of: '--format raw or --gpu-metrics',
     meaning: 'utilisation above which a GPU counts as running a cell',
   },
   rawBridgeSamples: {
     flag: 'raw-bridge',
     type: 'integer',
-    unit: 'samples',
     default: 2,
     min: 0,
     max: 1_000,
-    of: 'raw, --gpu-metrics',
-    meaning: 'longest idle gap inside a cell',
+    of: '--format raw or --gpu-metrics',
+    meaning: 'longest run of idle GPU samples that still counts as part of one cell',
   },
   rawGpuMissing: {
     flag: 'raw-gpu-missing',
     type: 'integer',
-    unit: 'samples',
     default: 3,
     min: 1,
     max: 100_000,
-    of: 'raw',
+    of: '--format raw',
     meaning:
-      'gap in the GPU data that ends a session, if the CPU data has a gap of --raw-cpu-missing',
+      'a session ends when this many GPU samples in a row are missing, and --raw-cpu-missing CPU samples are missing too',
   },
   rawCpuMissing: {
     flag: 'raw-cpu-missing',
     type: 'integer',
-    unit: 'samples',
     default: 10,
     min: 1,
     max: 100_000,
-    of: 'raw',
+    of: '--format raw',
     meaning:
-      'gap in the CPU data that ends a session, if the GPU data has a gap of --raw-gpu-missing',
+      'a session ends when this many CPU samples in a row are missing, and --raw-gpu-missing GPU samples are missing too',
   },
   nodes: {
     flag: 'nodes',
     type: 'text',
     default: '',
-    of: 'openb',
+    of: '--format openb',
     meaning: "file that lists the cluster's nodes, which become the simulated host types",
   },
 } as const satisfies Record<string, ImportOption>;

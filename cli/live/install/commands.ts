@@ -38,7 +38,7 @@ export function addInstallCommands(program: CommandParser): void {
         'most hosts that the site may have (default: no limit, or 1 if it was installed before 0.6.0)',
       ),
       join: stringOption(
-        "join the site whose invitation is on stdin or in NBOS_INVITATION; a value sets this host's id",
+        "join the site whose invitation is on stdin or in NBOS_INVITATION; write --join ID to choose this host's id",
         { requiresArg: false },
       ),
       ...DRY_RUN,

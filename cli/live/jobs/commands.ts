@@ -20,10 +20,10 @@ export const JOB_FLAGS: FlagTable = {
   cpus: numberOption(
     'cpus',
     0.1,
-    "cores to request (default: 1, or half of its GPUs' share of the host)",
+    "cores to request (default: 1 for a job without GPUs; a job with a quarter of the host's GPUs gets an eighth of its cores, and so on)",
   ),
   memory: stringOption(
-    "memory to request, such as 500M or 16G (default: half of the job's share of the host)",
+    "memory to request, such as 500M or 16G (default: half of the job's proportional share of the host's memory)",
   ),
   time: durationOption('time', 'end the job after this run time, such as 90min or 8h'),
   name: stringOption('a name for nbos jobs and nbos cancel, which the jobs of a sweep can share'),

@@ -29,7 +29,7 @@ export function addMaintenanceCommands(program: CommandParser): void {
   addCommand(
     program,
     'backup <file>',
-    "back up the gateway's keys, tokens, site file, certificate and lists",
+    "back up the gateway's keys, tokens, site file, certificate, and its records of hosts, kernels, quotas and jobs",
     { data: SERVED, config: SITE_FILE_FLAG },
     backup('runBackupCommand'),
     FILE,
@@ -45,7 +45,7 @@ export function addMaintenanceCommands(program: CommandParser): void {
   addCommand(
     program,
     'gc',
-    'delete orphaned kernels in the store, old logs, and data that nbos restore moved aside',
+    'free disk space: delete the saved variables of kernels that no longer exist, old logs, and the old data left by nbos restore --replace',
     {
       data: SERVED,
       config: SITE_FILE_FLAG,

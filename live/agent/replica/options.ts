@@ -46,7 +46,7 @@ const KERNEL = {
   ],
   slowSaveMs: [
     0,
-    'if saving an idle kernel takes longer than this, it is repeated only as saveShare allows, or after saveIdleMs; 0: whenever it is idle',
+    'a kernel whose last save took longer than this is saved less often: within the time budget saveShare, or once it has been idle for saveIdleMs; 0: kernels are saved whenever they are idle',
     ZERO_ALLOWED_BOUNDS,
   ],
   maxLagMs: [

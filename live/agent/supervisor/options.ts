@@ -5,17 +5,17 @@ import { AGENT_GPU_DEFAULTS, ASK_FOR_ROOM_OPTION } from '../limits.ts';
 export const SUPERVISOR_OPTION_SPECS = {
   applyMs: [
     60_000,
-    'how long loading variables may stall before it times out, plus 1 s per 10 MB; doubles with each try',
+    "how long a process may go without progress while it loads a kernel's variables; the timeout doubles with each try, and 1 s is added per 10 MB",
   ],
   spareModules: [
     2_000,
-    'if a kernel has imported about this many modules or more, only one of its standby copies loads its state in advance; 0: all do',
+    'saves RAM for kernels with about this many imported modules or more: only one of their standby replicas loads the variables in advance; 0: all standby replicas always do',
     ZERO_ALLOWED_BOUNDS,
   ],
   mostRestartMs: [300_000, 'longest backoff before restarting a process'],
   devicesMs: [
     2_000,
-    "how long a host waits for a cell's GPUs before it hands the cell back to the scheduler",
+    "how long a host waits for a cell's assigned GPUs to become free, before it asks the scheduler to place the cell again",
   ],
   gpuParkMs: [
     30_000,

@@ -68,7 +68,9 @@ export const ACCOUNTS_SCHEMA = z.strictObject({
   systemGroups: z
     .array(ID)
     .default([100])
-    .describe('gids below `minGid` that users keep (default: 100, `users`)'),
+    .describe(
+      'gids of groups that kernels get although they are below `minGid` (default: only gid 100, the group `users`)',
+    ),
   allowNologin: z
     .boolean()
     .optional()

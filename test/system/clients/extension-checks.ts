@@ -309,7 +309,7 @@ export const EXTENSION_CHECKS: ExtensionCheck[] = [
   {
     extension: 'jupyter-server-proxy',
     tested:
-      'works: a program in the launcher. With Unix accounts and no containers, it must use a Unix socket',
+      'works: starts a program from the launcher. On a site that uses Unix accounts without containers, the program must listen on a Unix socket',
     run: launchProgram,
   },
   { extension: 'jupyterlab-code-formatter', tested: 'works, with Black and isort', run: format },
@@ -320,13 +320,14 @@ export const EXTENSION_CHECKS: ExtensionCheck[] = [
   },
   {
     extension: 'notebook',
-    tested: 'works: the simple page at `/tree`, with the toolbar and merging',
+    tested:
+      "works: Jupyter Notebook 7 at `/tree`. It shows NotebookOS's GPU indicator, and merges outside edits into an open notebook",
     run: useSimplePage,
   },
   {
     extension: 'jupytext',
     tested:
-      'opens, runs, saves and exports a `.py` file as a notebook. Paired notebooks do not work, and the page says so',
+      'opens, runs, saves and exports a `.py` file as a notebook. Paired notebooks are not kept in sync, and JupyterLab warns of that',
     run: openScript,
   },
   { extension: 'voila', tested: 'works: a dashboard with a widget', run: showDashboard },
@@ -334,7 +335,7 @@ export const EXTENSION_CHECKS: ExtensionCheck[] = [
   {
     extension: 'dask-labextension',
     tested:
-      'responds to requests. With Unix accounts and no containers, it may not start a cluster',
+      'responds to requests, but cannot start a Dask cluster on a site that uses Unix accounts without containers',
     run: refuseCluster,
   },
   {

@@ -5,8 +5,8 @@ import { code, joinEqualRows, page, table } from './markdown.ts';
 export function columnsPage(): string {
   return page('CSV columns', [
     'Simulated and live runs write the same reports. Times count from the start of the trace, ' +
-      'GPUs may be fractional, and shares range from 0 to 1. A column name ends in its unit, unless ' +
-      'the unit is given in parentheses.',
+      'GPUs may be fractional, and shares range from 0 to 1. Most column names end in their unit, as `delay_ms` does. ' +
+      'For money, and for shares with other names, the tables below add ($) or (share) to the meaning.',
     ...(Object.keys(REPORTS) as ReportName[]).flatMap((report) => [
       `## ${report}`,
       table(['Column', 'Meaning'], joinEqualRows(rowsOf(report))),

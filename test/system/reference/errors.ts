@@ -7,7 +7,7 @@ export function errorsPage(): string {
     .map(([name, meaning]) => [code(name), meaning]);
   return page('Error codes', [
     'A failed command prints `code: message` and exits with 1, or with 130 when interrupted. The ' +
-      'same codes appear as `NbosError.code` and in the `code` field of HTTP errors.',
+      'codes on this page also appear as `NbosError.code` and in the `code` field of HTTP errors.',
     table(['Code', 'Meaning'], rows),
   ]);
 }

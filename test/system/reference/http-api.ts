@@ -7,7 +7,8 @@ export function httpPage(routes: readonly DescribedRoute[]): string {
   return page('HTTP API', [
     'Routes need a [token](../security.md#authentication), unless marked *open*; those marked ' +
       "*admin* need an administrator's. Errors are JSON: `{message, reason}`, often with " +
-      '[`code`](errors.md) and `hint`. Success is 200 unless another status is shown.',
+      '[`code`](errors.md) and `hint`. Success is 200 unless another status is shown. ' +
+      'Requests for paths that are not listed here go to your Jupyter server extensions.',
     '[openapi.json](openapi.json) has the schemas of request bodies. Response types are defined ' +
       'in [admin-types.ts](../../live/protocol/api/admin-types.ts) and ' +
       '[workload-types.ts](../../live/protocol/api/workload-types.ts), and those of jobs in ' +

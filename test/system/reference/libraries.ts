@@ -83,7 +83,7 @@ export function librariesPage(cases: readonly LibraryCase[]): string {
       [
         'Import name',
         'Classes that are restored',
-        'Also restored',
+        'Other state that is restored after a move',
         'What keeps a kernel from hibernating or moving',
       ],
       rows,
@@ -97,11 +97,11 @@ export function librariesPage(cases: readonly LibraryCase[]): string {
     'Objects of other libraries are saved too. An untested library [keeps a kernel from moving or hibernating]' +
       '(../guarantees.md#silent-losses) in three cases:',
     [
-      '* The library pickles one of your objects with its own code, which may leave something out.',
-      '* The library has changed since its import, for example in a counter, a cache or a ' +
-        'random generator. Changes to its loggers and plain settings are saved, and do not count.',
-      '* The library has native code, or an object whose state cannot be read, and a cell may have ' +
-        'called it. Importing a library does not count as calling it, but any use of the library in one of your modules does.',
+      '* An untested library keeps a kernel in place if it pickles one of your objects with its own code, which may leave something out.',
+      '* An untested library keeps a kernel in place if its global state has changed since its import, such as a counter, a cache or a ' +
+        "random generator. Changes to a library's loggers and simple settings are saved, so they never keep a kernel in place.",
+      '* If an untested library has state that cannot be inspected, as in native code, the kernel stays in place once a cell may have ' +
+        'called that library. Merely importing an untested native library leaves the kernel free to move, but any use of the library in one of your own modules keeps the kernel in place.',
     ].join('\n'),
     'A kernel uses a library if a cell imports it, a module beside the notebook imports it at its ' +
       'top level, or a variable holds one of its objects. The standard library, your own modules ' +

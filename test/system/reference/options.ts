@@ -57,8 +57,8 @@ export function optionsPage(): string {
       'times in ms may be written like `30s` or `17.5h`. A ' +
       'distribution is a list of `[percent, ms]` points. `nbos config` also prints bounds and ' +
       'the source of each default; with `--json`, it prints long defaults in full.',
-    'Policies override some defaults. Where `nbos up` without flags uses another value, the row ' +
-      'gives both. `nbos config --effective` shows the values of a running gateway.',
+    'Policies override some defaults. If an option has a different default under a plain `nbos up`, the tables ' +
+      'add that default in parentheses. `nbos config --effective` shows the values of a running gateway.',
     '## For operators',
     'Most sites need only the options of this section. Time slices, weights and priorities apply ' +
       'under the policies `shared` (the default on a GPU server) and `fair`.',

@@ -66,7 +66,7 @@ const JUPYTER: Descriptions = {
   'GET /api/kernels/{id}': { summary: 'One kernel' },
   'DELETE /api/kernels/{id}': {
     summary:
-      "Shut a kernel down. `final` also deletes its variables. `stop` also stops cells marked to keep running. `gone` (the client has vanished) lets all of a notebook's cells continue. A new kernel with the same `successor` inherits `%gpus`",
+      "Shut a kernel down. `final` also deletes its variables. `stop` also stops cells marked to keep running. `gone` says that the client ended without asking for a shutdown, so a notebook's cells run on. With `final`, `successor=TEXT` passes the `%gpus` setting to the next kernel that you create with the same `successor`",
     status: 204,
     query: ['final', 'stop', 'gone', 'successor'],
   },
@@ -171,7 +171,7 @@ const SYSTEM: Descriptions = {
   },
   'GET /nbos/status': { summary: 'Hosts, and the kernels you may see', returns: 'SystemStatus' },
   'POST /nbos/join': {
-    summary: 'Keys and site file for an invited host',
+    summary: "Exchange a new host's invitation for its keys and the site file",
     body: JOIN_REQUEST_SCHEMA,
   },
   'POST /nbos/hosts/{id}/drain': {
@@ -208,8 +208,12 @@ const SYSTEM: Descriptions = {
     summary: "The journal as server-sent events, without other users' names",
     query: ['from'],
   },
-  'GET /nbos/parts': { summary: "List the journal's parts, oldest first" },
-  'GET /nbos/parts/{part}': { summary: "One part of the scheduler's journal, as NDJSON" },
+  'GET /nbos/parts': {
+    summary: "List the files (parts) of the scheduler's event journal, oldest first",
+  },
+  'GET /nbos/parts/{part}': {
+    summary: "One file (part) of the scheduler's event journal, as NDJSON",
+  },
 };
 
 const KERNELS: Descriptions = {
@@ -222,7 +226,7 @@ const KERNELS: Descriptions = {
   },
   'GET /nbos/kernels/{id}/log': { summary: 'Recent outputs as text' },
   'POST /nbos/kernels/{id}/migrate': {
-    summary: 'Move a copy of the kernel to another host; 409 if refused',
+    summary: "Move one of the kernel's replicas to another host; 409 if refused",
     returns: 'MigrateAnswer',
     body: admin.MIGRATE_BODY,
   },
@@ -311,7 +315,7 @@ const USERS: Descriptions = {
   'GET /nbos/jobs': { summary: 'List jobs', returns: 'JobStatus[]' },
   'POST /nbos/jobs': {
     summary:
-      "Submit a job; `folder` (inode and birth time of the client's `cwd`) lets the server warn if its directory is a different one",
+      "Submit a job. `folder` identifies the client's working directory by inode and birth time, so that the server can warn if the job will run in a different directory",
     query: ['folder'],
     status: 201,
     returns: 'JobStatus',
@@ -349,7 +353,7 @@ const USERS: Descriptions = {
   'GET /nbos/sign-in/callback': { summary: 'Finish an OpenID login', status: 303 },
   'GET /nbos/account': { summary: 'The form in which OpenID users manage their tokens' },
   'POST /nbos/account': {
-    summary: 'Submit the token form',
+    summary: 'Create a token for an OpenID user, from the form on the account page',
     body: 'application/x-www-form-urlencoded',
   },
 };
@@ -458,9 +462,13 @@ const LAB: Descriptions = {
     query: COURSE_QUERY,
     status: 303,
   },
-  'GET /hub/user-redirect/git-pull': { summary: 'As `/git-pull`', query: COURSE_QUERY },
+  'GET /hub/user-redirect/git-pull': {
+    summary: 'Ask to confirm an nbgitpuller link that was written for JupyterHub',
+    query: COURSE_QUERY,
+  },
   'POST /hub/user-redirect/git-pull': {
-    summary: 'As `/git-pull`',
+    summary:
+      'Fetch or update the repository of an nbgitpuller link that was written for JupyterHub',
     query: COURSE_QUERY,
     status: 303,
   },
@@ -481,8 +489,7 @@ const LAB: Descriptions = {
   },
   'GET /lsp/status': { summary: 'Your language servers, if jupyterlab-lsp is installed' },
   'GET /nbos/extensions': {
-    summary:
-      'Why your Jupyter server extensions do not work, if so. Paths without a route go to the server that runs them',
+    summary: 'List the problems that keep your Jupyter server extensions from working',
   },
   'GET /api/terminals': { summary: 'Your terminals' },
   'POST /api/terminals': {

@@ -29,7 +29,7 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
     ],
     'experiments/matrix/plan.ts': [
       '`runs/KEY/`',
-      "the inputs of the hash that identifies an experiment's run",
+      "the folder of one run of an experiment; the version covers the way that KEY is hashed from the run's inputs",
     ],
     'experiments/store/result-store.ts': [
       '`result.json`',
@@ -48,7 +48,10 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
       'journal',
       "[what the dashboard shows](history.md), and the scheduler's events and decisions, as NDJSON",
     ],
-    'core/state/snapshot.ts': ['snapshot', "the scheduler's state at the start of a journal part"],
+    'core/state/snapshot.ts': [
+      'snapshot',
+      "the scheduler's full state, with which each file of its event journal begins",
+    ],
   },
   Gateway: {
     'live/site/cluster-file.ts': ['`cluster.json`', 'hosts, ports and options'],
@@ -74,7 +77,7 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
     ],
     'live/gateway/state-file.ts': [
       '`gateway/*.json`',
-      "the version field that all of the gateway's JSON state files have",
+      "the gateway's state files in general; each is JSON with a version field",
     ],
     'live/gateway/control/kernel-actions/last-known-hosts.ts': [
       '`gateway/kernel-hosts.json`',
@@ -151,7 +154,7 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
     ],
     'live/agent/links/gateway-voter.ts': [
       '`gateway-state.json`',
-      "the gateway's state, copied to a host that votes on the active gateway",
+      "a copy of the gateway's state, kept by each host that helps to elect which of two gateways is active",
     ],
     'core/raft/log/entry.ts': ['Raft entry', 'entries and snapshots in the LevelDB `log/`'],
     'live/agent/raft/disk-full-overflow-file.ts': [
@@ -173,7 +176,7 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
     ],
     'live/agent/kernel/state/change-reports.ts': [
       'helper record',
-      "[one cell's changes](helper-protocol.md)",
+      "[the changes that one cell made to a kernel's variables](helper-protocol.md), as reported by NotebookOS's helper code in the kernel",
     ],
     'live/protocol/keys/store-encryption.ts': [
       '`kernels/ID/tables/`',
@@ -181,7 +184,7 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
     ],
     'live/stores/redis-store.ts': [
       'Redis object',
-      'the header of an object that is stored in chunks',
+      'with Redis as the store of saved variables: the record that describes the chunks into which a stored file is split',
     ],
     'live/protocol/wire/messages.ts': [
       'wire protocol',
@@ -209,7 +212,7 @@ export function formatsPage(all: readonly Source[] = sources()): string {
   assertAllDescribed('stored-formats.ts', described, [...versions.keys()]);
   return page('Stored formats', [
     'This release writes the versions below, reads what earlier releases wrote, and refuses ' +
-      'newer versions. Each version links to the source that defines the format.',
+      'newer versions. In the tables, each version number links to the source file that defines the format.',
     ...Object.entries(SECTIONS).flatMap(([heading, formats]) => [
       `## ${heading}`,
       table(

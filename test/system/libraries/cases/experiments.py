@@ -29,7 +29,7 @@ OmegaConf.set_struct(config, True)
 sizes.append(3)
 print(OmegaConf.to_container(config, resolve=True), OmegaConf.is_struct(config))
 
-# case: resolver of a configuration
+# case: custom resolvers that you register
 # libraries: omegaconf
 from omegaconf import OmegaConf
 OmegaConf.register_new_resolver('twice', lambda value: 2 * value)

@@ -48,7 +48,7 @@ animation.save('a.gif', writer='pillow')
 animation.save('a.gif', writer='pillow')
 print(drawn)
 
-# case: a function adds a font, and chooses the formats of figures
+# case: fonts and inline figure formats that one of your functions has set up
 # libraries: matplotlib
 import pathlib, shutil
 from matplotlib import font_manager

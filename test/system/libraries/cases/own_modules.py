@@ -4,7 +4,7 @@ def module(text):
     sys.path.insert(0, os.getcwd())
     return importlib.import_module('helper')
 
-# case: graph and environment in a module of the user's
+# case: NetworkX graph or Gymnasium environment held in your own module
 # libraries: networkx gymnasium
 # loaded: networkx gymnasium
 helper = module('''import gymnasium, networkx
@@ -16,7 +16,7 @@ helper.env.step(0);
 # %%
 print(helper.graph.edges, helper.env.step(1)[0])
 
-# case: FAISS index in a module of the user's
+# case: FAISS index held in your own module
 # libraries: faiss
 # runs: nightly
 # loaded: faiss

@@ -104,7 +104,7 @@ engine.dispose()
 print(rows[0].a, engine.pool.size(), sa.inspect(engine).get_table_names())
 engine.dispose()
 
-# case: engine of SQLAlchemy with idle connections
+# case: an `Engine` while it has idle connections in its pool
 # classes: sqlalchemy.Engine
 # pins: idle connections
 import sqlalchemy as sa
@@ -114,7 +114,7 @@ with engine.begin() as connection: result = connection.execute(sa.text('create t
 # %%
 with engine.connect() as connection: print(connection.scalar(sa.text('select * from t')))
 
-# case: engine of SQLAlchemy with a listener, a transaction or data in memory
+# case: an `Engine` with an event listener, an open transaction or an in-memory database
 # classes: sqlalchemy.Engine
 # pins: sqlalchemy.Engine
 import sqlalchemy as sa

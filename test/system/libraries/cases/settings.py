@@ -101,7 +101,7 @@ print(cv2.getNumThreads(), cv2.useOptimized(), plotly.io.renderers.default)
 # %%
 print(matplotlib.colors.to_rgb('b'), xr.get_options()['display_width'])
 
-# case: checkpoint that peft has loaded before a training
+# case: weights that were trained further after `set_peft_model_state_dict`
 # libraries: peft
 # loaded: torch peft
 import peft, torch
@@ -117,7 +117,7 @@ optimizer.step()
 # %%
 print(model(torch.ones(4)).tolist())
 
-# case: node attributes that were set before a simulation
+# case: node attributes changed after `set_node_attributes`
 # libraries: networkx
 # loaded: networkx
 import networkx as nx
@@ -142,7 +142,7 @@ log.record('reward', 2)
 log.dump()
 print(open('logs/progress.csv').read())
 
-# case: log file of Loguru
+# case: Loguru handler that writes to a log file
 # libraries: loguru
 # runs: nightly
 from loguru import logger

@@ -81,7 +81,7 @@ iris.note = 'changed'
 # %%
 print(iris['data'].sum(), iris['note'], iris.target_names)
 
-# case: each diagram has its own number
+# case: counter that gives each HTML diagram of an estimator a unique id
 # libraries: sklearn
 import re
 def number(): return re.search(r'sk-container-id-\d+', svm.SVC()._repr_html_())[0]

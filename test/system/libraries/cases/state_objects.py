@@ -29,7 +29,7 @@ print([env.step(np.ones(3, 'f'))[1] for _ in range(15)])
 # %%
 print(env.step(np.ones(3, 'f')), env.reset())
 
-# case: episode in Box2D
+# case: a running episode of a Box2D environment
 # classes: gymnasium.Env
 # loaded: gymnasium.envs.box2d
 # part: libraries-3.14
@@ -90,7 +90,7 @@ print(list(doubled['b']))
 # %%
 print(list(doubled.select([1]).map(lambda row: {'c': row['b'] + 1})))
 
-# case: displayed program of JAX
+# case: result of `make_jaxpr` that a cell displayed, which IPython keeps in `Out`
 # libraries: jax
 # loaded: jax
 # runs: nightly

@@ -1,4 +1,4 @@
-# case: run of MLflow
+# case: an active MLflow run
 # libraries: mlflow
 # runs: nightly
 # env: MLFLOW_ALLOW_FILE_STORE=true
@@ -26,7 +26,7 @@ print(duckdb.execute('select * from range(3)').fetchone())
 # %%
 print(duckdb.fetchall(), duckdb.sql('select price from prices').fetchall())
 
-# case: displayed result of DuckDB
+# case: query result that a cell displayed, which IPython keeps in `Out`
 # libraries: duckdb
 import duckdb
 duckdb.sql('select 42 as price')
@@ -60,7 +60,7 @@ dask.config.set({'array.chunk-size': '128MiB'});
 # %%
 print(dask.config.get('array.chunk-size'), dask.config.get('scheduler'))
 
-# case: seed of Polars
+# case: an earlier call of `polars.set_random_seed`
 # libraries: polars
 # runs: nightly
 # pins: polars.set_random_seed()

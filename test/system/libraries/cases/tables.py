@@ -73,7 +73,7 @@ context.execute('create table large as select x from t where x > 1')
 print(context.tables(), context.execute('select * from large join "T" using (x)').rows())
 print(ended.tables(), ended.execute('select sum(x) from "outer"').collect().item())
 
-# case: Polars SQL context that may not write files
+# case: `SQLContext` created with `allow_file_writes=False`
 # libraries: polars
 # pins: restricted file access
 import polars as pl

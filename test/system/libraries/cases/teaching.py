@@ -131,7 +131,7 @@ statistics = summary(model, (1, 1, 4, 4), col_names=['kernel_size', 'output_size
 # %%
 print(statistics, statistics.total_params, statistics.summary_list[0].module is model, torch.rand(1))
 
-# case: arguments of tyro
+# case: options parsed by `tyro.cli`
 # libraries: tyro
 import dataclasses, typing, tyro
 from tyro.conf import Positional

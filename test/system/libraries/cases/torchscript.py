@@ -33,7 +33,7 @@ attention(conv(batch.x, batch.edge_index), batch.edge_index).sum().backward()
 # %%
 print(attention(conv(batch.x, batch.edge_index), batch.edge_index).tolist(), batch[1], mixed, conv.bias.grad)
 
-# case: patches made after a layer was used
+# case: monkey patches that you apply to other modules after creating a GNN layer
 # libraries: torch_geometric
 import string, torch
 from torch_geometric.nn import GATv2Conv
