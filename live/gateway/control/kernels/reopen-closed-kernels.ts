@@ -97,8 +97,11 @@ export function isSavingAfterShutdown(
   isHeard: (host: string) => boolean,
 ): boolean {
   if (!needsFreshStart(kernel) || cannotHibernate(kernel)) return false;
+  // A standby that is being replaced has nothing to save, and a shutdown does not stop its process.
+  // Its replacement may wait for hosts that are away.
   return kernel
     .reachable(isHeard)
+    .filter(({ leaving, member }) => !leaving || member === kernel.executor)
     .some(({ ready, rest }) => rest.endingSince !== undefined || (ready && !rest.isCold));
 }
 

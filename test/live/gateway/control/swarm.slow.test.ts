@@ -61,6 +61,7 @@ const NEW_SITE_REGRESSIONS = Object.values({
   "the next cell's START overtakes the ABORT of an interrupted cell": [149_575_990],
   'a host is cut off before it reports that it has declined a cell': [934_716_059],
   "a START commits for a dead host, in one batch with its cell's next START": [236_370_611],
+  'a notebook is reopened while the replacement of a standby waits for a majority': [147_460_669],
 }).flat();
 const GROWTH_REGRESSIONS = Object.values({
   'the list of hosts is older than a move, and the new host reports last': 1_200_074,
