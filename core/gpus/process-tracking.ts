@@ -146,8 +146,8 @@ function isBusyAfter(state: SchedulerState, proc: TrackedProcess, kept: IdleGpuS
 
 /**
  * Whether a host's report on a process's GPUs (`kept`) would leave the scheduler's record
- * unchanged. Also true for reports that must be ignored: one that names GPUs the host lacks, or the
- * GPU that the process is leaving.
+ * unchanged. Also true for a report that names GPUs the host lacks, so that such a report is
+ * ignored.
  */
 export function gpuReportMatchesState(
   state: SchedulerState,
@@ -160,7 +160,6 @@ export function gpuReportMatchesState(
   const proc = processInContainer(host, container);
   if (kept === undefined) return !hasCudaStarted(proc);
   if (kept.cards.some((gpu) => !(gpu >= 0 && gpu * 1000 < host.spec.gpuMillis))) return true;
-  if (proc !== undefined && isLeavingReportedGpus(state, proc, kept)) return true;
   const use = state.sessions[known.session]!.gpuUse;
   const knowsUse =
     use !== undefined && state.memory.knows(use, proc, kept) && proc?.isWorking === kept.isWorking;
@@ -178,15 +177,18 @@ export function gpuReportMatchesState(
 }
 
 /**
- * Whether the process's cell was started on another shared GPU, and the host has yet to move the
- * process. Applying the report would book the cell's memory on the old GPU, and free the new one.
+ * Whether the scheduler has started the process's cell on another shared GPU than the report names,
+ * and the process can move there. Until the cell has begun on its host, such a report must be
+ * dropped: it would book the cell's memory on the old GPU, and offer the new one to other cells.
  */
-function isLeavingReportedGpus(
+export function isLeavingReportedGpus(
   state: SchedulerState,
-  proc: TrackedProcess,
-  kept: IdleGpuState,
+  container: number,
+  kept: IdleGpuState | undefined,
 ): boolean {
-  if (proc.claim === undefined) return false;
+  const host = state.hosts[state.containers.get(container)?.host ?? -1];
+  const proc = host && processInContainer(host, container);
+  if (proc?.claim === undefined || kept === undefined) return false;
   const { sharedDevice } = state.executions.slots[state.sessions[proc.session]!.active]!;
   const canMove = kept.canRestart || (kept.state === 'parked' && state.config.parkedMoves);
   return canMove && !kept.cards.includes(sharedDevice);

@@ -9,7 +9,10 @@ import {
   UNALLOCATABLE_GPU_MB,
   withMarginMb,
 } from '../../../core/gpus/memory-booking.ts';
-import { gpuReportMatchesState } from '../../../core/gpus/process-tracking.ts';
+import {
+  gpuReportMatchesState,
+  isLeavingReportedGpus,
+} from '../../../core/gpus/process-tracking.ts';
 import type { Policy } from '../../../core/policies/policy.ts';
 import { sharedPolicy } from '../../../core/policies/shared.ts';
 import { SchedulerCore } from '../../../core/scheduler.ts';
@@ -222,7 +225,9 @@ export class Site {
       const kept = devices.kept();
       if (kept !== undefined && kernel.isPinned && !this.core.state.sessions[session]!.pinned)
         this.post({ kind: 'session-pinned', session, pinned: true });
-      if (!gpuReportMatchesState(this.core.state, container, kept))
+      const isOutdated =
+        kernel.phase === 'idle' && isLeavingReportedGpus(this.core.state, container, kept);
+      if (!isOutdated && !gpuReportMatchesState(this.core.state, container, kept))
         this.post({ kind: 'cards-kept', container, kept });
       kernel.reportWait();
     }

@@ -1,4 +1,7 @@
-import { gpuReportMatchesState } from '../../../../core/gpus/process-tracking.ts';
+import {
+  gpuReportMatchesState,
+  isLeavingReportedGpus,
+} from '../../../../core/gpus/process-tracking.ts';
 import type { ReplicaHeartbeat } from '../../../protocol/wire/messages.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { SchedulerLoop } from '../scheduler-loop.ts';
@@ -19,5 +22,7 @@ export function reportKeptGpus(
   const replica = kernel.members.get(member);
   if (replica?.host !== host || gpuReportMatchesState(loop.core.state, replica.container, kept))
     return;
+  const hasCellBegun = running !== undefined && !running.isPreparing;
+  if (!hasCellBegun && isLeavingReportedGpus(loop.core.state, replica.container, kept)) return;
   loop.post({ kind: 'cards-kept', container: replica.container, kept });
 }

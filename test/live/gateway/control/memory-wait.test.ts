@@ -1,6 +1,7 @@
 import * as assert from 'uvu/assert';
 import { clusterUsage } from '../../../../core/gpus/usage.ts';
 import { sharedPolicy } from '../../../../core/policies/shared.ts';
+import { reportKeptGpus } from '../../../../live/gateway/control/hosts/gpus-held-between-cells.ts';
 import { driverProblem, hostStatus } from '../../../../live/gateway/control/hosts/status.ts';
 import {
   NOTEBOOK_REPLY_MSG_TYPE,
@@ -176,6 +177,33 @@ test('a waiting cell is told that an unsaved variable keeps it from moving to a 
   await pause(10_000);
   assert.is(bob.gpu(), home);
   assert.match(texts(bob.client).at(-1)!, /cannot move to the free GPU.*batches: a generator/);
+});
+
+test('a heartbeat from before a process has moved leaves its memory booked on the new GPU', async () => {
+  const { ann, bob, cell } = await besideIdleGpu(3_600_000);
+  await kit.controlPlane.kernels.interrupt(bob.id);
+  await bob.client.reply(cell);
+  await pause(3_000);
+  const { loop, table } = kit.controlPlane;
+  const kernel = table.get(bob.id)!;
+  const position = [...kernel.members.values()][0]!.position!;
+  assert.equal(position.kept!.cards, [ann.gpu()]);
+  const booked: (readonly number[])[] = [];
+  const { use } = FakeGpus.prototype;
+  FakeGpus.prototype.use = function (...given) {
+    reportKeptGpus(loop, kernel, 'h1', position);
+    booked.push(
+      loop.core.state.hosts[0]!.processes.find((each) => each.session === kernel.session)!.cards,
+    );
+    use.apply(this, given);
+  };
+  try {
+    bob.client.run(`${USES_GPU}hang`);
+    await pause(3_000);
+  } finally {
+    FakeGpus.prototype.use = use;
+  }
+  assert.equal(booked, [[1 - ann.gpu()]]);
 });
 
 test('a cell waits for memory on the GPU that its host chose, not on the planned one', async () => {
