@@ -201,7 +201,7 @@ function addExperimentGroup(program: CommandParser): void {
           'worker processes at once; by default one per core, as memory allows',
         ),
         resume: booleanOption(
-          'fail unless --out holds this experiment, unchanged; finished runs are reused even without this flag',
+          'continue the experiment in --out, and fail if it is missing or has changed. Finished runs are reused even without --resume',
         ),
         shard: stringOption(
           'i/n: run only the i-th of n parts of the experiment; auto: take i and n from Slurm or Kubernetes',

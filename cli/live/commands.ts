@@ -183,7 +183,7 @@ function addInspecting(program: CommandParser): void {
     {
       wait: durationOption(
         'wait',
-        "with drain or remove: wait at most so long until the host's agent can stop without losing work (remove: 1h)",
+        "with drain or remove: longest time to wait until the host's agent can stop without losing work (default for remove: 1h)",
       ),
     },
     async (given) => (await import('./inspect/host-actions.ts')).runHostsCommand(given),
@@ -192,7 +192,7 @@ function addInspecting(program: CommandParser): void {
         type: 'string',
         choices: ['drain', 'enable', 'remove', 'revoke', 'resume'],
         describe:
-          'drain: take it out of service; enable: undo that; remove: drain it and take it out for good; revoke: withdraw its key at once; resume, without a host: rent machines again after repeated failures',
+          "what to do with the host. `drain` takes the host out of service, and `enable` puts it back. `remove` drains the host and takes it out for good. `revoke` withdraws the host's key at once. `resume` needs no host: it restarts the renting of machines, which stops after repeated failures",
       },
       host: { type: 'string', describe: 'id of the host' },
     },

@@ -173,14 +173,14 @@ function addPlan(program: CommandParser): void {
     {
       from: stringOption('journal or run folder (default: the journal of the running system)'),
       target: stringOption(
-        "service-level target, such as 'daily_wait_minutes<2' or 'delay.p95<30s'; default with --trace: 5 minutes per user and day, and 'delay.p99<30s'",
+        "service-level target, such as `'daily_wait_minutes<2'` or `'delay.p95<30s'`. With --trace, the default target is that users wait at most 5 minutes a day on average, and that 99 % of cells start within 30 s",
       ),
       users: booleanOption(
         'estimate how many users fit on --hosts hosts, instead of how many hosts are needed',
       ),
       wait: stringOption('with --users: the most that a user may wait in a week (default 2h)'),
       policies: stringOption(
-        'policies to compare, as names or files separated by commas. By default, the policies are auto,reservation,notebookos,batch-fcfs. With --users, the default policies are auto,reservation,notebookos,fair. With --trace, the default policies are auto,culling,culling-saved,reservation,notebookos,plain-sharing. If --trace is a log of jobs, the policies batch-easy and batch-fcfs are compared too, and for a batch cluster only those two',
+        'policies to compare, as names or files separated by commas. By default, the policies are auto,reservation,notebookos,batch-fcfs. With --users, the default policies are auto,reservation,notebookos,fair. With --trace, the default policies are auto,culling,culling-saved,reservation,notebookos,plain-sharing. If --trace is a log of jobs, batch-easy and batch-fcfs are added to the default policies. If the logged jobs are never idle, as on a batch cluster, the default policies are only batch-easy,batch-fcfs',
       ),
       seeds: boundedIntegerOption(
         'seeds',
@@ -193,7 +193,7 @@ function addPlan(program: CommandParser): void {
       hosts: integerOption(
         'hosts',
         1,
-        'most hosts to try (default 1000); with --users or --trace, the cluster size',
+        'largest number of hosts to try (default 1000). With --users or --trace, --hosts is instead the number of hosts that you have',
       ),
       'gpus-per-host': SIMULATION_FLAGS['gpus-per-host']!,
       config: SIMULATION_FLAGS['config']!,

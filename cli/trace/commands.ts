@@ -28,7 +28,7 @@ const CLUSTER: FlagTable = {
 
 /** The flags of `simulate` that affect whether a trace fits the cluster. */
 const RUN_SETTINGS: FlagTable = {
-  policy: stringOption('check that this policy can run the trace; by default any policy'),
+  policy: stringOption('check that this policy can run the trace (default: check that at least one policy can)'),
   config: stringOption('JSON file of options, such as hostTypes'),
   set: { type: 'array', string: true, requiresArg: true, describe: 'set options, as key=value …' },
 };
@@ -86,14 +86,14 @@ export function addTraceCommands(program: CommandParser): void {
         'generate a synthetic trace that imitates a published workload, a lab or a class',
         {
           profile: stringOption(
-            'workload to imitate: adobe-15s, adobe-60s, lab or class; lab-run-all and class-run-all add measured cells and Run All; lab-mixed and class-mixed also mix model sizes; in class-lesson, everybody runs the same notebook',
+            'workload to imitate: adobe-15s, adobe-60s, lab or class. The profiles lab-run-all and class-run-all are timed like real notebooks, whose users often press Run All. The profiles lab-mixed and class-mixed imitate Run All too, with models of several sizes. In the profile class-lesson, all students run the same notebook',
             { default: 'adobe-15s' },
           ),
           sessions: integerOption('sessions', 1, 'sessions', { default: '50' }),
           users: integerOption(
             'users',
             1,
-            'number of users in a lab or class (default: --sessions)',
+            'number of users, with --profile lab, class or their variants (default: --sessions)',
           ),
           hours: numberOption('hours', 0, 'length of the trace; whole days for lab and class', {
             default: '17.5',
@@ -116,7 +116,7 @@ export function addTraceCommands(program: CommandParser): void {
           'run-factor': numberOption(
             'run-factor',
             0,
-            'factor by which the run times of GPU cells in a lab or class are multiplied',
+            'multiply the run times of GPU cells by this factor; only with --profile lab, class or their variants',
           ),
           seed: integerOption('seed', 0, 'random seed', { default: '1' }),
           ...OUT,

@@ -47,8 +47,11 @@ function flagOf(option: ImportOption): FlagTable[string] {
       return integerOption(option.flag, option.min, describe, { group: IMPORTING });
     case 'number':
       return numberOption(option.flag, option.min, describe, { group: IMPORTING });
-    case 'choice':
-      return stringOption(`${describe}: ${option.choices.join(', ')}`, { group: IMPORTING });
+    case 'choice': {
+      const isListed = option.choices.every((each) => RegExp(`\\b${each}\\b`).test(option.meaning));
+      const choices = isListed ? '' : `: ${option.choices.join(', ')}`;
+      return stringOption(`${describe}${choices}`, { group: IMPORTING });
+    }
     case 'text':
       return stringOption(describe, { group: IMPORTING });
   }

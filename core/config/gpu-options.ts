@@ -48,7 +48,7 @@ export const GPU_OPTIONS = defineOptionGroup('cards', {
     max: 1,
     source: 'guess',
     meaning:
-      'share of short cells that fill their shared GPU, as if the user had chosen too large a batch size; ignored for sessions whose peak memory is in the trace',
+      'probability that a cell of up to 10 s takes all free memory of its shared GPU, as with too large a batch size; not used where the trace records peak memory',
   },
   scriptShare: {
     default: 0.1,
@@ -120,14 +120,14 @@ export const GPU_OPTIONS = defineOptionGroup('cards', {
     unit: 'ms',
     source: 'code',
     meaning:
-      "if another notebook is using a kernel's GPUs: how long the kernel's cell waits before it moves to other GPUs; -1: about as long as the move would take. A cell does not wait for another that has already run longer than this limit",
+      'how long a cell waits for the GPUs that its kernel last used, before the kernel moves to other GPUs; -1: about as long as the move would take. The wait is skipped if the cell that occupies those GPUs has already run for longer than this',
   },
   pinnedCardWaitMs: {
     default: 60_000,
     unit: 'ms',
     source: 'code',
     meaning:
-      "if another notebook is using a kernel's GPUs, and the kernel's process cannot be restarted elsewhere: how long the kernel's cell waits for those GPUs",
+      "how long a cell waits for the GPUs that its kernel last used, if the kernel's process cannot be restarted on other GPUs at the moment",
   },
   gpuContextMb: {
     default: 500,

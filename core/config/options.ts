@@ -175,7 +175,7 @@ export const OPTIONS = {
       unit: 'hosts',
       source: 'code',
       meaning:
-        'spare hosts that predictive scaling keeps beyond the load, if that differs from bufferHosts; -1: bufferHosts',
+        'number of spare hosts with scaling=predictive, in place of bufferHosts; -1: use bufferHosts',
     },
     idleBufferHosts: {
       default: 1,
@@ -198,14 +198,14 @@ export const OPTIONS = {
       fraction: true,
       max: 100,
       source: 'code',
-      meaning: 'the cluster grows to ceil(this factor x load / GPUs per host) + spare hosts',
+      meaning: 'headroom when adding hosts: at 1.05, the cluster grows to 5 % more GPUs than are allocated or waited for, plus the spare hosts',
     },
     scaleInFactor: {
       default: 1.1,
       fraction: true,
       max: 100,
       source: 'code',
-      meaning: 'hosts are released above ceil(this factor x load / GPUs per host) + spare hosts',
+      meaning: 'headroom when releasing hosts: at 1.1, the cluster keeps 10 % more GPUs than are allocated or waited for, plus the spare hosts',
     },
     scaleInHoldMs: {
       default: 300_000,
@@ -245,7 +245,7 @@ export const OPTIONS = {
       max: 1_000_000,
       source: 'code',
       meaning:
-        "highest value that the scheduler's adaptive limit on GPU oversubscription may take; this value also applies while no GPU is busy",
+        'limit on GPU oversubscription: at 7, kernels may together request 7 times as many GPUs as the hosts have. While GPUs are busy, the scheduler may apply a lower limit (see subscriptionSamples)',
     },
     subscriptionSamples: {
       default: 5,
@@ -296,7 +296,7 @@ export const OPTIONS = {
       unit: 'ms',
       source: 'guess',
       meaning:
-        'wait after which the oldest waiting cell reserves the next suitable host. With queueOrder=fair, every cell that has waited this long also jumps the queue; 0: never (the default with queueOrder=policy)',
+        'once the oldest cell in the queue has waited this long, the next suitable host is reserved for it; 0: never. With queueOrder=fair, every cell that has waited this long also jumps the queue. With queueOrder=policy, the default is 0',
     },
     spreadExtraHosts: {
       default: -1,
@@ -313,7 +313,7 @@ export const OPTIONS = {
       unit: 'attempts',
       source: 'code',
       meaning:
-        'attempts to run a cell (choices of a replica, migrations and restarts) before it is rejected',
+        'most attempts to run a cell before it is rejected; for example, an attempt fails if the host declines the cell, or its container does not start',
     },
     startBackOffMs: {
       default: 1_000,
@@ -341,14 +341,14 @@ export const OPTIONS = {
       choices: ['run', 'commit', 'write'],
       source: 'code',
       meaning:
-        "when a cell's reply is sent; run: once its code ends; commit: once a majority of replicas has its small variables; write: once large ones are stored",
+        "when a cell's reply is sent. run: when the code ends; commit: when a majority of the kernel's copies have the changed variables, except large ones such as models; write: when the large variables are stored too",
     },
     releaseAfter: {
       default: 'run',
       choices: ['run', 'commit'],
       source: 'code',
       meaning:
-        "when a cell's GPUs are freed; run: once its code ends; commit: once a majority of replicas has its small variables, as in the live system",
+        "when a cell's GPUs are freed. run: when the code ends; commit: when a majority of the kernel's copies have the changed variables, except large ones such as models. The live system behaves like commit",
     },
   }),
   ...GPU_OPTIONS,
@@ -421,7 +421,7 @@ export const OPTIONS = {
       unit: 'ms',
       source: 'guess',
       meaning:
-        'the column rerun_gpu_hours assumes that a cell longer than this saved its result, and need not run again',
+        'longest cell that is counted in the column rerun_gpu_hours (the cost of recomputing lost variables); longer cells are assumed to have saved their results to files',
     },
   }),
   ...defineOptionGroup('latency', {
@@ -475,7 +475,7 @@ export const OPTIONS = {
       unit: 'ms',
       source: 'guess',
       meaning:
-        'distribution of the time to hand a kernel and its variables to another replica; []: as raftCommitMs. Under policies with a container pool, executorChangeMs is the time to re-enter a container that the session used earlier',
+        'distribution of the time to switch to another copy of the kernel for the next cell; []: as raftCommitMs. If the policy keeps a pool of containers instead of copies, this is the time to return to a container that the session used earlier',
     },
     soloStartMs: {
       default: [] as LatencyQuantiles,

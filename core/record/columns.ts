@@ -73,7 +73,7 @@ const STEP_MEANINGS: Record<DelayStep | RunStep, string> = {
   provisioning: 'waiting for a host that is being provisioned',
   container_start: 'waiting for a container to start, cold or prewarmed',
   migration:
-    'waiting for a copy of the kernel to move: the Raft commits that add the new copy and remove the old',
+    'waiting for the Raft commits that move a copy of the kernel to another host, without the time to start its container or read its variables',
   state_read: 'reading saved variables or a data set from the store',
   election: "time for the kernel's copies to agree which one runs the cell",
   device_load: 'starting CUDA and loading the model onto the GPU',
@@ -194,14 +194,14 @@ export const TIMELINE_COLUMNS: readonly ReportColumn[] = [
   number('allocated_gpus', 'GPUs allocated to reservations and running cells'),
   number('bound_gpus', 'GPUs that running cells hold'),
   number('demanded_gpus', 'GPUs of all open sessions'),
-  number('subscribed_gpus', 'GPUs requested by all kernel copies on hosts'),
+  number('subscribed_gpus', 'total GPUs that kernels request; a kernel with copies on three hosts counts three times'),
   number(
     'subscription_ratio',
     'oversubscription: subscribed_gpus / (provisioned_gpus x replicas per kernel)',
   ),
   number(
     'subscription_limit',
-    'highest subscription_ratio allowed on a host that gets a new kernel; it follows the recent average of demanded GPUs divided by busy GPUs',
+    "current limit on oversubscription: a host gets no new kernel that would raise the host's subscription_ratio above it. The limit is a moving average of the ratio of demanded GPUs to busy GPUs",
   ),
   integer('sessions_open', 'open sessions'),
   integer('executions_running', 'cells that hold GPUs'),

@@ -17,11 +17,11 @@ const HOST = {
   ],
   orphanMs: [
     15_000,
-    "how long a host's agent may hang before its cells are paused, if the site has other hosts",
+    "if a host's agent hangs for this long, a watchdog pauses the host's cells, so that another host can take over without a cell running twice; not used on a site with one host",
   ],
   reportBytes: [
     16 * 2 ** 20,
-    "size limit for the variable names and past cell replies in a host's status report to the gateway; above it, the kernels with the most data are shortened first",
+    "size limit for the variable names and past cell replies in a host's status report to the gateway; a larger report is shortened, beginning with its largest entries",
   ],
   handOverMs: [0, 'time that a stopping agent gives cells to finish and kernels to move; 0: none'],
   timeLimitMs: [

@@ -22,7 +22,7 @@ const SLEEP = {
   ],
   keepAwakeDays: [
     -1,
-    'idle time until a kernel on one of your own (not rented) hosts hibernates, if all its state can be saved. It hibernates sooner if RAM is short; -1: only if RAM is short; 0: use hibernateAfterMin instead',
+    'idle time until a kernel on your own (not rented) host hibernates, if all its state can be saved; -1: no time limit; 0: hibernateAfterMin applies instead. Unless this is 0, idle kernels also hibernate when RAM is short',
     { type: 'number', min: -1 },
   ],
   hibernatePinnedAfterMin: [
@@ -64,7 +64,7 @@ const GATEWAY = {
   suspectMs: [1_500, 'silence after which a host gets no new work', HOST_SILENCE_BOUNDS],
   patienceLeastMs: [
     DEFAULT_GRACE_PERIOD.leastMs,
-    'least time that a host may fail to answer before its kernels go on elsewhere',
+    'minimum wait for a host that does not answer, before its kernels continue on other hosts',
     { min: 1_000 },
   ],
   outageWaitMs: [

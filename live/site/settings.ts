@@ -120,7 +120,7 @@ export const DOCKER_SETTING_DEFINITIONS = {
   }),
   'container-user': setting(
     'text',
-    "UID:GID of kernels (default: the agent's; 1000:1000 for root)",
+    "UID:GID that kernels run as (default: that of the host's agent, or 1000:1000 if the agent runs as root)",
     { stored: 'docker.user' },
   ),
   cpus: setting('amount', 'CPUs of a kernel (default: three quarters of its machine)', {
@@ -211,7 +211,7 @@ export const GATEWAY_SETTINGS = {
   ),
   policy: setting(
     'nameOrPath',
-    'name of a policy, or path of a .ts or .js file; a site with real GPUs uses `auto` unless you set this',
+    'name of a policy, or path of a .ts or .js file. Sites with real GPUs, and a plain nbos up, use `auto` instead of the general default',
     {
       default: 'notebookos',
       stored: 'policy',
@@ -228,14 +228,14 @@ export const GATEWAY_SETTINGS = {
   ),
   'min-hosts': setting(
     'count',
-    'minimum number of hosts, with autoscaling (default: all; 1 if the site rents)',
+    'fewest hosts that autoscaling keeps (default: the same as gateway.hosts, or 1 if the site rents machines with gateway.provisionCommand)',
     {
       stored: 'elastic.minHosts',
     },
   ),
   'gpus-per-host': setting(
     'count',
-    'number of simulated GPUs per host (default 2). With --listen, it is the most GPUs to use on each host that joins, or the number of GPUs of each rented machine',
+    'GPUs per host. Without --listen, each host simulates this many (default 2, or 8 for a plain nbos up). With --listen, a host that joins uses at most this many. If the site rents machines, give the number that a rented machine has',
   ),
   'gpu-device': setting('texts', GPU_DEVICE),
   'take-gpus': setting(
@@ -303,14 +303,14 @@ export const MULTI_HOST_SETTINGS = {
 
 /** Settings of `nbos agent`. They form the site file's section `agents`. */
 export const AGENT_SETTINGS = {
-  host: setting('text', 'id of the host, such as h1 (with --join: that of its keys)', FLAG_ONLY),
+  host: setting('text', 'id of the host, such as h1; with --join, a key file made for one host already gives the id', FLAG_ONLY),
   data: setting(
     'path',
     "the host's data directory (default ~/.local/share/nbos); a host that joined through nbos invite does not take it from the site file",
   ),
   join: setting(
     'commaList',
-    "HOST:PORT on which each gateway listens for hosts (default: the site file's gateway.listen; if that is a wildcard address, the host name comes from gateway.url)",
+    "HOST:PORT on which each gateway listens for hosts. The default is the site file's gateway.listen, with the host name from gateway.url in place of a wildcard address",
   ),
   keys: setting(
     'path',

@@ -119,7 +119,7 @@ export const IMPORT_OPTIONS = {
     default: '',
     of: 'logs of Slurm, PBS and Kubernetes, and for --gpu-metrics',
     meaning:
-      "resources that are GPUs or parts of one, such as gres/shard=1/8, or 1001 in Slurm's database",
+      "which of a log's resources count as GPUs; for example, gres/shard=1/8 counts a shard as an eighth of a GPU. In Slurm's database, a resource is named by its numeric id, such as 1001",
   },
   gpuMetrics: {
     flag: 'gpu-metrics',
@@ -163,8 +163,8 @@ export const IMPORT_OPTIONS = {
     default: 120_000,
     min: 0,
     max: YEAR_MS,
-    of: '--format run or notebooks, and for sessions made by grouping jobs or by splitting',
-    meaning: "time from a session's opening to its first cell, where the input does not record it",
+    of: '--format run or notebooks, --sessions users or gaps, --split-gap and --split-on-gpu-change',
+    meaning: 'how long a session is open before its first cell, if the input does not say',
   },
   endPadMs: {
     flag: 'end-pad',
@@ -173,18 +173,17 @@ export const IMPORT_OPTIONS = {
     default: 0,
     min: 0,
     max: YEAR_MS,
-    of: '--format run or notebooks, and for sessions made by grouping jobs or by splitting',
+    of: '--format run or notebooks, --sessions users or gaps, --split-gap and --split-on-gpu-change',
     meaning:
-      "time from the end of a session's last cell to its closing, where the input does not record it",
+      'how long a session stays open after its last cell, if the input does not say',
   },
   splitGapHours: {
     flag: 'split-gap',
     type: 'number',
-    unit: 'h',
     default: 0,
     min: 0,
     max: 1e6,
-    meaning: 'split a session at pauses longer than this (0: never, or 8 h for notebook files)',
+    meaning: 'split a session at every pause longer than this many hours. The default, 0, splits only the sessions of notebook files, at pauses over 8 hours',
   },
   splitOnGpuChange: {
     flag: 'split-on-gpu-change',
@@ -262,7 +261,7 @@ export const IMPORT_OPTIONS = {
     max: 100_000,
     of: '--format raw',
     meaning:
-      'a session ends when this many GPU samples in a row are missing, and --raw-cpu-missing CPU samples are missing too',
+      'how many GPU samples in a row must be missing for a session to end; CPU samples must be missing too',
   },
   rawCpuMissing: {
     flag: 'raw-cpu-missing',
@@ -272,7 +271,7 @@ export const IMPORT_OPTIONS = {
     max: 100_000,
     of: '--format raw',
     meaning:
-      'a session ends when this many CPU samples in a row are missing, and --raw-gpu-missing GPU samples are missing too',
+      'how many CPU samples in a row must be missing for a session to end; GPU samples must be missing too',
   },
   nodes: {
     flag: 'nodes',

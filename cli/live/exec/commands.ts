@@ -10,7 +10,7 @@ import {
 /** Flags of `nbos exec` and `nbos logs --id`. */
 export const CELL_OUTPUT_FLAGS: FlagTable = {
   full: booleanOption(
-    'print all output (default); --no-full shortens long output, except in a terminal',
+    'print all output (default). With --no-full, long output is shortened when it goes to a pipe or a file',
   ),
   out: stringOption('folder for images and long output (default: ~/.local/state/nbos/outputs)'),
 };

@@ -27,10 +27,10 @@ export function addInstallCommands(program: CommandParser): void {
         'run kernels in containers; --no-docker switches back to plain processes',
       ),
       image: stringOption(
-        'with --docker: image of kernels (default: one without PyTorch; notebookos/torch:2 has it; both are built here)',
+        'with --docker: container image of kernels. The default image lacks PyTorch, and notebookos/torch:2 includes it; nbos install builds either image if it is missing',
       ),
       network: stringOption(
-        'with --docker: Docker network of kernels, or none (default nbos, made here)',
+        'with --docker: Docker network of kernels, or none (default nbos, which this command creates)',
       ),
       hosts: integerOption(
         'hosts',

@@ -15,7 +15,7 @@ const FROM = {
   column: stringOption('heading or number of the column of --from that has the user names'),
 };
 const DAYS = {
-  days: integerOption('days', 1, 'days for which the links work', {
+  days: integerOption('days', 1, "days for which the users' sign-in links are valid", {
     default: DEFAULT_SIGN_IN_LINK_DAYS,
   }),
 };

@@ -46,7 +46,7 @@ const KERNEL = {
   ],
   slowSaveMs: [
     0,
-    'a kernel whose last save took longer than this is saved less often: within the time budget saveShare, or once it has been idle for saveIdleMs; 0: kernels are saved whenever they are idle',
+    'a save that takes longer than this counts as slow; 0: no save does. After a slow save, the next is postponed until the kernel has been idle for saveIdleMs, or its cells have run 10 times as long as the save took (with saveShare=0.1)',
     ZERO_ALLOWED_BOUNDS,
   ],
   maxLagMs: [

@@ -9,7 +9,7 @@ export const SUPERVISOR_OPTION_SPECS = {
   ],
   spareModules: [
     2_000,
-    'saves RAM for kernels with about this many imported modules or more: only one of their standby replicas loads the variables in advance; 0: all standby replicas always do',
+    'if a kernel has imported about this many modules or more, only one of its standby copies loads the variables in advance, to save RAM; 0: all standby copies always load them',
     ZERO_ALLOWED_BOUNDS,
   ],
   mostRestartMs: [300_000, 'longest backoff before restarting a process'],

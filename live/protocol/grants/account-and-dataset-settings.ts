@@ -42,7 +42,7 @@ export const ACCOUNTS_SCHEMA = z.strictObject({
     .enum(['system', 'claims', 'table'])
     .default('system')
     .describe(
-      'where users not in `accounts.users` get an account: `system` (default), `claims` of their OpenID login, or `table` for nowhere',
+      "how to find the Unix account of a user who is not in `accounts.users`: `system` (default) looks up the user's name, `claims` reads the user's OpenID login, and `table` refuses the user",
     ),
   domain: TEXT.optional().describe('with `example.org`, ann@example.org has the account `ann`'),
   claims: z

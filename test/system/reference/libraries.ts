@@ -76,8 +76,8 @@ export function librariesPage(cases: readonly LibraryCase[]): string {
     .map((each) => [each.libraries.map(code).join(', '), title(each), each.known_failure]);
   return page('Libraries whose state is tested', [
     'Each [test case](../../test/system/libraries/README.md) creates objects, changes them and uses them ' +
-      'again, with a move to a new process before every cell. A case passes if its results equal those of a plain ' +
-      'kernel, or if the kernel stays on its host (it is *pinned*) and its status says why. The tests ' +
+      'again, with a move to a new process before every cell. A test passes if its results equal those of an ordinary Jupyter ' +
+      "kernel. For state that cannot be saved, the test checks that NotebookOS refuses to move the kernel (*pins* it), and that the kernel's status says why. The tests " +
       'run on CPUs, and cover only the classes and the state that are listed here.',
     table(
       [
@@ -97,11 +97,11 @@ export function librariesPage(cases: readonly LibraryCase[]): string {
     'Objects of other libraries are saved too. An untested library [keeps a kernel from moving or hibernating]' +
       '(../guarantees.md#silent-losses) in three cases:',
     [
-      '* An untested library keeps a kernel in place if it pickles one of your objects with its own code, which may leave something out.',
-      '* An untested library keeps a kernel in place if its global state has changed since its import, such as a counter, a cache or a ' +
-        "random generator. Changes to a library's loggers and simple settings are saved, so they never keep a kernel in place.",
-      '* If an untested library has state that cannot be inspected, as in native code, the kernel stays in place once a cell may have ' +
-        'called that library. Merely importing an untested native library leaves the kernel free to move, but any use of the library in one of your own modules keeps the kernel in place.',
+      "* A kernel cannot move if an untested library's own code pickles one of your objects, because that code may leave something out.",
+      "* A kernel cannot move if an untested library's global state, such as a counter, a cache or a random generator, has changed since " +
+        "the import. Changes to a library's loggers and simple settings are saved, so they do not prevent a move.",
+      '* A kernel cannot move after a cell has called an untested library with hidden state, such as state in native code. When in doubt, NotebookOS assumes that a cell has ' +
+        'called the library. Merely importing an untested native library in a cell does not prevent a move. Importing an untested native library at the top of one of your own modules does prevent a move.',
     ].join('\n'),
     'A kernel uses a library if a cell imports it, a module beside the notebook imports it at its ' +
       'top level, or a variable holds one of its objects. The standard library, your own modules ' +

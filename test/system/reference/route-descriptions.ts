@@ -66,7 +66,7 @@ const JUPYTER: Descriptions = {
   'GET /api/kernels/{id}': { summary: 'One kernel' },
   'DELETE /api/kernels/{id}': {
     summary:
-      "Shut a kernel down. `final` also deletes its variables. `stop` also stops cells marked to keep running. `gone` says that the client ended without asking for a shutdown, so a notebook's cells run on. With `final`, `successor=TEXT` passes the `%gpus` setting to the next kernel that you create with the same `successor`",
+      "Shut a kernel down. With `final`, its variables are deleted too. With `stop`, even cells marked to keep running are stopped. Send `gone` to report that the kernel's client has exited; a notebook's unfinished cells then keep running. To give a new kernel this kernel's `%gpus` setting, send `final` and `successor=TEXT`, then create the new kernel with the same `successor`",
     status: 204,
     query: ['final', 'stop', 'gone', 'successor'],
   },
@@ -380,7 +380,7 @@ const REPLAYS: Descriptions = {
   },
   'DELETE /nbos/workloads/{name}': { summary: 'Delete a finished replay', status: 204 },
   'POST /nbos/workloads/{name}/report': {
-    summary: 'Progress report of the replaying process',
+    summary: 'The process that runs a replay posts its progress here. The answer tells that process how fast to run, and whether to pause or stop',
     returns: 'PlayerOrders',
     body: workloads.PLAYER_REPORT_BODY,
   },
@@ -501,7 +501,7 @@ const LAB: Descriptions = {
   'GET /nbos/trash': { summary: 'Your deleted files and directories' },
   'POST /nbos/trust': {
     summary:
-      'Trust the notebook version whose SHA-256 is `to`, provided that the version `from`, if given, is trusted',
+      'Mark a version of a notebook as trusted. The field `to` holds its SHA-256. If the optional field `from` holds the SHA-256 of an untrusted version, the request has no effect',
     body: contents.TRUST_NOTEBOOK_BODY,
     status: 204,
   },

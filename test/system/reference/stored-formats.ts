@@ -93,7 +93,7 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
     ],
     'live/gateway/control/kernel-actions/archived-kernels.ts': [
       '`gateway/stored-kernels.json`',
-      'archived kernels',
+      'list of the kernels that have been idle for so long that their variables are kept only in the store, not on hosts',
     ],
     'live/gateway/control/delivery/admin-interventions.ts': [
       '`gateway/interventions.json`',
@@ -140,7 +140,7 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
     ],
     'live/gateway/backup.ts': ['backup', 'a header line with length and SHA-256, then JSON'],
     'live/client/login.ts': ['`login.json`', 'the server and token of `nbos login`'],
-    'live/client/running-systems.ts': ['`PID.json`', 'how commands find a local system'],
+    'live/client/running-systems.ts': ['`PID.json`', "URL and administrator's token of a gateway that runs on this machine, so that `nbos` commands can connect to it"],
   },
   'Hosts and store': {
     'live/agent/stored-agent-state.ts': ['`agent.json`', 'addresses of this host and its peers'],
