@@ -54,7 +54,8 @@ export const ERROR_CODES = {
   quota: 'The user has reached a quota.',
   'kernel-failed': 'A kernel did not start or answer.',
   'migrate-refused': 'A copy (replica) of a kernel cannot move to another host.',
-  'bind-insecure': 'An insecure setup was refused: tokens or keys would cross the network without TLS, or a joining host would run kernels without containers.',
+  'bind-insecure':
+    'An insecure setup was refused: tokens or keys would cross the network without TLS, or a joining host would run kernels without containers.',
   'user-exists': 'The user already has a token.',
   'users-exposed': 'Several users would share hosts that cannot isolate them from each other.',
   'account-refused': 'The user has no Unix account that kernels may run as.',

@@ -28,7 +28,9 @@ const CLUSTER: FlagTable = {
 
 /** The flags of `simulate` that affect whether a trace fits the cluster. */
 const RUN_SETTINGS: FlagTable = {
-  policy: stringOption('check that this policy can run the trace (default: check that at least one policy can)'),
+  policy: stringOption(
+    'check that this policy can run the trace (default: check that at least one policy can)',
+  ),
   config: stringOption('JSON file of options, such as hostTypes'),
   set: { type: 'array', string: true, requiresArg: true, describe: 'set options, as key=value …' },
 };

@@ -198,14 +198,16 @@ export const OPTIONS = {
       fraction: true,
       max: 100,
       source: 'code',
-      meaning: 'headroom when adding hosts: at 1.05, the cluster grows to 5 % more GPUs than are allocated or waited for, plus the spare hosts',
+      meaning:
+        'headroom when adding hosts: at 1.05, the cluster grows to 5 % more GPUs than are allocated or waited for, plus the spare hosts',
     },
     scaleInFactor: {
       default: 1.1,
       fraction: true,
       max: 100,
       source: 'code',
-      meaning: 'headroom when releasing hosts: at 1.1, the cluster keeps 10 % more GPUs than are allocated or waited for, plus the spare hosts',
+      meaning:
+        'headroom when releasing hosts: at 1.1, the cluster keeps 10 % more GPUs than are allocated or waited for, plus the spare hosts',
     },
     scaleInHoldMs: {
       default: 300_000,

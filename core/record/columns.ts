@@ -194,7 +194,10 @@ export const TIMELINE_COLUMNS: readonly ReportColumn[] = [
   number('allocated_gpus', 'GPUs allocated to reservations and running cells'),
   number('bound_gpus', 'GPUs that running cells hold'),
   number('demanded_gpus', 'GPUs of all open sessions'),
-  number('subscribed_gpus', 'total GPUs that kernels request; a kernel with copies on three hosts counts three times'),
+  number(
+    'subscribed_gpus',
+    'total GPUs that kernels request; a kernel with copies on three hosts counts three times',
+  ),
   number(
     'subscription_ratio',
     'oversubscription: subscribed_gpus / (provisioned_gpus x replicas per kernel)',

@@ -303,7 +303,11 @@ export const MULTI_HOST_SETTINGS = {
 
 /** Settings of `nbos agent`. They form the site file's section `agents`. */
 export const AGENT_SETTINGS = {
-  host: setting('text', 'id of the host, such as h1; with --join, a key file made for one host already gives the id', FLAG_ONLY),
+  host: setting(
+    'text',
+    'id of the host, such as h1; with --join, a key file made for one host already gives the id',
+    FLAG_ONLY,
+  ),
   data: setting(
     'path',
     "the host's data directory (default ~/.local/share/nbos); a host that joined through nbos invite does not take it from the site file",

@@ -174,8 +174,7 @@ export const IMPORT_OPTIONS = {
     min: 0,
     max: YEAR_MS,
     of: '--format run or notebooks, --sessions users or gaps, --split-gap and --split-on-gpu-change',
-    meaning:
-      'how long a session stays open after its last cell, if the input does not say',
+    meaning: 'how long a session stays open after its last cell, if the input does not say',
   },
   splitGapHours: {
     flag: 'split-gap',
@@ -183,7 +182,8 @@ export const IMPORT_OPTIONS = {
     default: 0,
     min: 0,
     max: 1e6,
-    meaning: 'split a session at every pause longer than this many hours. The default, 0, splits only the sessions of notebook files, at pauses over 8 hours',
+    meaning:
+      'split a session at every pause longer than this many hours. The default, 0, splits only the sessions of notebook files, at pauses over 8 hours',
   },
   splitOnGpuChange: {
     flag: 'split-on-gpu-change',

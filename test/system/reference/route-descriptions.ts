@@ -380,7 +380,8 @@ const REPLAYS: Descriptions = {
   },
   'DELETE /nbos/workloads/{name}': { summary: 'Delete a finished replay', status: 204 },
   'POST /nbos/workloads/{name}/report': {
-    summary: 'The process that runs a replay posts its progress here. The answer tells that process how fast to run, and whether to pause or stop',
+    summary:
+      'The process that runs a replay posts its progress here. The answer tells that process how fast to run, and whether to pause or stop',
     returns: 'PlayerOrders',
     body: workloads.PLAYER_REPORT_BODY,
   },

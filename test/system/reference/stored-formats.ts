@@ -101,7 +101,7 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
     ],
     'live/gateway/site-change-log.ts': [
       '`gateway/site-changes.json`',
-      "administrators' last 1,000 changes to people, links, quotas and hosts",
+      "administrators' last 1,000 changes to users, tokens, quotas and hosts",
     ],
     'live/gateway/control/quotas.ts': ['`gateway/quotas.json`', 'quotas and GPU-hours used'],
     'live/gateway/control/usage-history.ts': [
@@ -140,7 +140,10 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
     ],
     'live/gateway/backup.ts': ['backup', 'a header line with length and SHA-256, then JSON'],
     'live/client/login.ts': ['`login.json`', 'the server and token of `nbos login`'],
-    'live/client/running-systems.ts': ['`PID.json`', "URL and administrator's token of a gateway that runs on this machine, so that `nbos` commands can connect to it"],
+    'live/client/running-systems.ts': [
+      '`PID.json`',
+      "URL and administrator's token of a gateway that runs on this machine, so that `nbos` commands can connect to it",
+    ],
   },
   'Hosts and store': {
     'live/agent/stored-agent-state.ts': ['`agent.json`', 'addresses of this host and its peers'],
