@@ -41,7 +41,7 @@ export const SIMULATION_FLAGS: FlagTable = {
   ),
   until: durationOption('until', 'stop the run at this time, such as 17.5h'),
   scenario: stringOption(
-    'preset of options; paper: the defaults; cloud: 5 min to boot, 5 GB models; fixed (or lab): fixed hosts, 24 GB GPUs, 5 GB models',
+    'preset of options: `paper` (the defaults), `cloud` (hosts take 5 min to boot, 5 GB models), or `fixed`, also called `lab` (no autoscaling, 24 GB GPUs, 5 GB models)',
     { choices: Object.keys(SCENARIOS) },
   ),
   'gpu-gb': numberOption('gpu-gb', 1, 'memory of each GPU, in GB, for policies that share GPUs'),

@@ -159,7 +159,7 @@ export function addExperimentCommands(program: CommandParser): void {
       seed: integerOption('seed', 0, 'random seed of the workload and the simulation', {
         default: '1',
       }),
-      out: stringOption('folder of results, replaced (default results/demo, or results/server)'),
+      out: stringOption('output folder; earlier results in it are overwritten (default results/demo; with --server, results/server)'),
       all: booleanOption('print every measure, as `nbos compare` does'),
       ...SERVER,
     },
@@ -183,7 +183,7 @@ function addExperimentGroup(program: CommandParser): void {
     addCommand(
       group,
       'show <file>',
-      "list an experiment's runs, with the hash (key) that identifies each run and any results that it already has",
+      "list an experiment's runs, showing each run's key (a hash that identifies it) and any existing results",
       { ...STUDY, out: stringOption('folder in which to look for existing results') },
       run('showExperiment'),
       EXPERIMENT,
@@ -201,7 +201,7 @@ function addExperimentGroup(program: CommandParser): void {
           'worker processes at once; by default one per core, as memory allows',
         ),
         resume: booleanOption(
-          'continue the experiment in --out, and fail if it is missing or has changed. Finished runs are reused even without --resume',
+          'fail unless the --out folder already holds this experiment, unchanged; the flag only adds this check, since finished runs are always reused',
         ),
         shard: stringOption(
           'i/n: run only the i-th of n parts of the experiment; auto: take i and n from Slurm or Kubernetes',

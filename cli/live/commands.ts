@@ -131,10 +131,10 @@ function addServing(program: CommandParser, load: PolicyLoader): void {
       data: DATA,
       config: SITE_FILE_FLAG,
       hosts: stringOption(
-        'ids of hosts, separated by commas (default: one key file for all, agents.keys)',
+        'make a separate key file for each of these hosts, such as h1,h2; without this flag, all hosts share the file agents.keys',
       ),
       out: stringOption('folder for the files ID.keys (default DATA/keys/hosts)'),
-      renew: booleanOption('make new keys for --hosts, and revoke their old ones'),
+      renew: booleanOption('make new keys for the hosts listed in --hosts, and revoke their old keys'),
       secret: stringOption(
         'when run in a pod: name of a Kubernetes secret to create, with the shared keys and a first token',
       ),
@@ -302,7 +302,7 @@ function addChanging(program: CommandParser): void {
     const name: FlagTable = {
       name: { type: 'string', describe: 'name of the user', demandOption: true },
     };
-    const label = stringOption('name of this token, where a user has several');
+    const label = stringOption("label that identifies one of the user's tokens, if the user has several");
     const options = {
       label,
       admin: booleanOption(

@@ -180,7 +180,7 @@ function addPlan(program: CommandParser): void {
       ),
       wait: stringOption('with --users: the most that a user may wait in a week (default 2h)'),
       policies: stringOption(
-        'policies to compare, as names or files separated by commas. By default, the policies are auto,reservation,notebookos,batch-fcfs. With --users, the default policies are auto,reservation,notebookos,fair. With --trace, the default policies are auto,culling,culling-saved,reservation,notebookos,plain-sharing. If --trace is a log of jobs, batch-easy and batch-fcfs are added to the default policies. If the logged jobs are never idle, as on a batch cluster, the default policies are only batch-easy,batch-fcfs',
+        'policies to compare, as names or files separated by commas. By default, the policies are auto,reservation,notebookos,batch-fcfs. With --users, the default policies are auto,reservation,notebookos,fair. With --trace, the default policies are auto,culling,culling-saved,reservation,notebookos,plain-sharing. If --trace is a log of jobs, batch-easy and batch-fcfs are added to the default policies. If --trace is a log of batch jobs that keep their GPUs busy throughout, the default policies are only batch-easy,batch-fcfs',
       ),
       seeds: boundedIntegerOption(
         'seeds',
@@ -193,7 +193,7 @@ function addPlan(program: CommandParser): void {
       hosts: integerOption(
         'hosts',
         1,
-        'largest number of hosts to try (default 1000). With --users or --trace, --hosts is instead the number of hosts that you have',
+        'largest number of hosts to try (default 1000). With --users or --trace, --hosts gives the number of hosts that you have',
       ),
       'gpus-per-host': SIMULATION_FLAGS['gpus-per-host']!,
       config: SIMULATION_FLAGS['config']!,

@@ -88,7 +88,7 @@ export function addTraceCommands(program: CommandParser): void {
         'generate a synthetic trace that imitates a published workload, a lab or a class',
         {
           profile: stringOption(
-            'workload to imitate: adobe-15s, adobe-60s, lab or class. The profiles lab-run-all and class-run-all are timed like real notebooks, whose users often press Run All. The profiles lab-mixed and class-mixed imitate Run All too, with models of several sizes. In the profile class-lesson, all students run the same notebook',
+            'workload to imitate: adobe-15s, adobe-60s, lab or class. The profiles lab-run-all and class-run-all are timed like real notebooks, whose users often press Run All. In the profiles lab-mixed and class-mixed, users often press Run All, and their models differ in size. In the profile class-lesson, all students run the same notebook',
             { default: 'adobe-15s' },
           ),
           sessions: integerOption('sessions', 1, 'sessions', { default: '50' }),

@@ -32,7 +32,7 @@ export const GPU_OPTIONS = defineOptionGroup('cards', {
     unit: 'cells',
     source: 'guess',
     meaning:
-      "on a shared GPU, a notebook's memory grows to its model's size over this many GPU cells",
+      "the simulator assumes that a notebook on a shared GPU reaches its model's full memory size after this many GPU cells",
   },
   peakShare: {
     default: 0.3,
@@ -56,7 +56,7 @@ export const GPU_OPTIONS = defineOptionGroup('cards', {
     max: 1,
     source: 'guess',
     meaning:
-      'share of sessions that use a shared GPU only through scripts, as with `!python train.py`; ignored for sessions whose peak memory is in the trace',
+      'with GPU sharing: fraction of simulated sessions that do all their GPU work in scripts, as with `!python train.py`; ignored for sessions whose peak memory is in the trace',
   },
   stayingShare: {
     default: 0.33,
@@ -106,7 +106,7 @@ export const GPU_OPTIONS = defineOptionGroup('cards', {
     unit: 'MB',
     source: 'code',
     meaning:
-      "most RAM per host for holding memory moved off its GPUs; -1: a quarter of the host's RAM. If GPUs are shared, -1 means all the RAM that the host can spare (in the simulator, three quarters)",
+      'most RAM per host for holding memory moved off its GPUs; -1: automatic. With shared GPUs, the automatic limit is all the RAM that the host can spare (three quarters of its RAM in the simulator). Without sharing, it is a quarter of the RAM',
   },
   parkedMoves: {
     default: false,
@@ -167,7 +167,7 @@ export const GPU_OPTIONS = defineOptionGroup('cards', {
     unit: 'GB/s',
     source: 'guess',
     meaning:
-      "speed of moving a process's tensors back to the GPU (a public report: 2.7 to 3.6 s in all for 2.75 GiB)",
+      "assumed speed of moving a process's tensors from RAM back to the GPU. With the fixed time unparkMs added, 2.75 GiB take about 4 s; others have measured 2.7 to 3.6 s",
   },
   processEndMs: {
     default: 500,

@@ -98,7 +98,7 @@ export const OPTIONS = {
       unit: 'GPUs',
       source: 'code',
       meaning:
-        'GPUs of a host of the default type; CPU, memory and VRAM follow in proportion (64,000 mCPU, 488,000 MB, 128,000 MB at 8)',
+        'GPUs of a host of the default type; for each GPU, the host has 8 cores, 61,000 MB of RAM and 16,000 MB of GPU memory',
     },
     minHosts: {
       default: 4,
@@ -255,7 +255,7 @@ export const OPTIONS = {
       unit: 'samples',
       source: 'code',
       meaning:
-        'number of recent samples that are averaged to set the limit on oversubscription; a sample is demanded GPUs divided by busy GPUs; 0: the limit is always maxSubscriptionRatio',
+        'the limit on oversubscription is a moving average of the ratio of requested GPUs to busy GPUs, over this many samples; 0: the limit is always maxSubscriptionRatio',
     },
   }),
   ...defineOptionGroup('execution', {
@@ -331,7 +331,7 @@ export const OPTIONS = {
       unit: 'ms',
       source: 'guess',
       meaning:
-        "if a kernel's latest variables are not saved yet, and so exist on one host only: how long its next cell waits for room on that host",
+        "how long a cell waits for free GPUs on its kernel's current host, if the kernel's latest variables are not saved yet and so exist only there",
     },
     retryAborted: {
       default: true,
@@ -423,7 +423,7 @@ export const OPTIONS = {
       unit: 'ms',
       source: 'guess',
       meaning:
-        'longest cell that is counted in the column rerun_gpu_hours (the cost of recomputing lost variables); longer cells are assumed to have saved their results to files',
+        'cells that ran longer than this are assumed to have saved their results to files, so they do not count toward the cost of recomputing lost variables (rerun_gpu_hours)',
     },
   }),
   ...defineOptionGroup('latency', {
@@ -432,7 +432,7 @@ export const OPTIONS = {
       min: -1,
       max: 2_147_483_647,
       source: 'code',
-      meaning: 'separate seed for latencies, to vary them alone; -1: the option seed',
+      meaning: 'separate random seed for latencies, to vary them alone; -1: use the value of the option `seed`',
     },
     gatewayMinMs: {
       default: 1,
@@ -477,7 +477,7 @@ export const OPTIONS = {
       unit: 'ms',
       source: 'guess',
       meaning:
-        'distribution of the time to switch to another copy of the kernel for the next cell; []: as raftCommitMs. If the policy keeps a pool of containers instead of copies, this is the time to return to a container that the session used earlier',
+        'distribution of the time to start a cell that switches to another replica of its kernel, or back to a pooled container that its session used earlier; []: use raftCommitMs (for a single replica, soloStartMs)',
     },
     soloStartMs: {
       default: [] as LatencyQuantiles,
@@ -493,7 +493,7 @@ export const OPTIONS = {
       unit: 'ms',
       source: 'guess',
       meaning:
-        "distribution of the time to save a cell's changes before the cell is answered, in a kernel that has only one replica; []: no delay",
+        "distribution of the time that a kernel with only one replica takes to save a cell's changes, which delays the cell's reply; []: no delay",
     },
     requestHopMs: {
       default: [] as LatencyQuantiles,
@@ -859,7 +859,7 @@ export const OPTIONS = {
       choices: ['error', 'drop', 'clip', 'spread'],
       source: 'code',
       meaning:
-        'what happens to a cell larger than any host; drop: it is left out; clip: it is shrunk to the largest host; spread: it runs on several hosts, or is left out if the policy cannot do that; error: like spread, but the trace is refused instead of leaving the cell out',
+        'what happens to a cell larger than any host; drop: it is left out; clip: it is shrunk to the largest host; spread: it runs on several hosts, or is left out if the policy cannot do that; error: the trace is refused, unless the policy can run the cell on several hosts',
     },
   }),
   ...defineOptionGroup('output', {

@@ -129,7 +129,7 @@ export const CELL_COLUMNS: readonly ReportColumn[] = [
     'time from submission to reply (tct_ms) / duration_ms; empty for a duration of 0',
   ),
   text('user_id', 'user, as in the trace'),
-  text('job_id', 'job, as in the trace; empty where it names none'),
+  text('job_id', "id of the cell's job in the trace; empty if the trace names no job for the cell"),
   {
     ...text(
       'gpu_ids',
@@ -162,8 +162,8 @@ export const SESSION_COLUMNS: readonly ReportColumn[] = [
     'moves',
     'times that a copy of the kernel moved to another host, to run a cell or to empty a host',
   ),
-  number('demanded_gpu_hours', 'requested GPUs x hours that the session was open'),
-  number('busy_gpu_hours', 'GPUs x run time, summed over the cells of the session'),
+  number('demanded_gpu_hours', 'requested GPUs × hours that the session was open'),
+  number('busy_gpu_hours', 'GPUs × run time, summed over the cells of the session'),
   number('busy_share', 'busy_gpu_hours / demanded_gpu_hours'),
   integer('delay_sum_ms', "total time that the session's cells waited to start"),
   integer('delay_max_ms', 'longest time that a cell of the session waited to start'),
@@ -179,8 +179,8 @@ export const HOST_COLUMNS: readonly ReportColumn[] = [
   integer('up_ms', 'when the host came up; empty if it never did'),
   integer('end_ms', 'when the host was released or lost; empty if it was still up at the end'),
   text('end', "the host's final state: up, released, lost or failed"),
-  number('provisioned_gpu_hours', 'GPUs of the host x hours that it was up'),
-  number('bound_gpu_hours', 'GPUs that running cells held x time'),
+  number('provisioned_gpu_hours', 'GPUs of the host × hours that it was up'),
+  number('bound_gpu_hours', 'GPU-hours held by running cells'),
   number('utilization', 'bound_gpu_hours / provisioned_gpu_hours'),
   integer('executions', 'cells that ran on the host'),
   integer('replicas_max', 'most kernel copies on the host at once'),
@@ -200,7 +200,7 @@ export const TIMELINE_COLUMNS: readonly ReportColumn[] = [
   ),
   number(
     'subscription_ratio',
-    'oversubscription: subscribed_gpus / (provisioned_gpus x replicas per kernel)',
+    'oversubscription: subscribed_gpus / (provisioned_gpus × replicas per kernel)',
   ),
   number(
     'subscription_limit',
@@ -212,12 +212,12 @@ export const TIMELINE_COLUMNS: readonly ReportColumn[] = [
   integer('placements_waiting', 'kernels that wait for a host'),
   integer('prewarmed_containers', 'idle containers that were started in advance'),
   number('oracle_gpus', 'GPUs that would be in use if no cell ever waited'),
-  integer('oracle_hosts', 'oracle_gpus, rounded up to whole hosts of the first type'),
+  integer('oracle_hosts', 'hosts that would be needed if no cell ever waited, assuming that all are of the first type in the option hostTypes'),
 ];
 
 /** Each sample has a row for each GPU, and a row with `host` -1 for what belongs to no GPU. */
 export const GPU_COLUMNS: readonly ReportColumn[] = [
-  integer('time_ms', 'moment of the sample, after all events before it'),
+  integer('time_ms', 'time of the sample; events at exactly this time show in the next sample'),
   integer('host', "number of the host; -1 in each sample's last row, which describes the queue"),
   integer('gpu', 'number of the GPU on its host, from 0; -1 in the row that describes the queue'),
   integer('total_mb', "the GPU's memory; 0 if unknown"),
@@ -233,7 +233,7 @@ export const GPU_COLUMNS: readonly ReportColumn[] = [
   integer('parked_mb', 'memory that idle processes have moved from this GPU to RAM'),
   integer(
     'queued_mb',
-    "total GPU memory that waiting cells need, as far as it is known (only in each sample's extra row for the queue)",
+    'total GPU memory that waiting cells need, as far as it is known; given only in the rows for the whole cluster, where host is -1',
   ),
   number(
     'load_gpus',
@@ -242,11 +242,11 @@ export const GPU_COLUMNS: readonly ReportColumn[] = [
   integer('running_cells', 'cells and other work that run on the GPU'),
   integer(
     'waiting_cells',
-    "cells that wait for GPUs (only in each sample's extra row for the queue)",
+    'number of cells that wait for GPUs; given only in the rows for the whole cluster, where host is -1',
   ),
   integer(
     'new_oom_errors',
-    "out-of-memory errors since the previous sample (only in each sample's extra row for the queue)",
+    'out-of-memory errors since the previous sample; given only in the rows for the whole cluster, where host is -1',
   ),
 ];
 
@@ -259,7 +259,7 @@ export const EVENT_COLUMNS: readonly ReportColumn[] = [
   integer('host', 'host concerned; -1 for none'),
   text('session_id', 'session concerned; empty for none'),
   integer('cell_index', 'cell concerned; -1 for none'),
-  number('gpus', 'GPUs concerned'),
+  number('gpus', 'number of GPUs that the event concerns'),
   text('detail', "the event's reason or kind"),
 ];
 
@@ -272,13 +272,13 @@ const PERCENTILES = [50, 90, 95, 99] as const;
  */
 export const SUMMARY_COLUMNS: readonly ReportColumn[] = [
   text('trace', 'name of the trace'),
-  text('policy', 'policy'),
+  text('policy', 'name of the scheduling policy'),
   integer('seed', 'random seed'),
   integer('replicas', 'copies of each kernel'),
   integer('hosts_max', 'upper limit on the number of hosts'),
   integer(
     'trace_end_ms',
-    'when the trace ends at its recorded times, or --until if that is earlier',
+    'time at which the trace would end if no cell had to wait, or the time of --until if that is earlier',
   ),
   integer(
     'done_ms',
@@ -291,18 +291,18 @@ export const SUMMARY_COLUMNS: readonly ReportColumn[] = [
   integer('aborted', 'cells aborted by faults'),
   integer('rejected', 'cells rejected'),
   integer('unfinished', 'cells not finished at the end of the run'),
-  number('provisioned_gpu_hours', 'GPUs of all hosts that are up x time, until done_ms'),
+  number('provisioned_gpu_hours', 'GPU-hours of all hosts while they were up, counted until the run ends (done_ms)'),
   number(
     'allocated_gpu_hours',
-    'GPUs allocated to reservations and running cells x time, until done_ms',
+    'GPU-hours allocated to reservations and running cells, counted until the run ends (done_ms)',
   ),
-  number('bound_gpu_hours', 'GPUs that running cells hold x time, until done_ms'),
-  number('busy_gpu_hours', 'GPUs x run time of the cells, at the speed at which they ran'),
-  number('demanded_gpu_hours', 'GPUs that open sessions request x time, until done_ms'),
-  number('oracle_gpu_hours', 'total work in the trace: GPUs x run time of all its cells'),
+  number('bound_gpu_hours', 'GPU-hours held by running cells, counted until the run ends (done_ms)'),
+  number('busy_gpu_hours', 'GPUs × run time of the cells, at the speed at which they ran'),
+  number('demanded_gpu_hours', 'GPU-hours requested by sessions while they were open, counted until the run ends (done_ms)'),
+  number('oracle_gpu_hours', 'total work in the trace: GPUs × run time of all its cells'),
   number(
     'oracle_host_gpu_hours',
-    'lower bound: GPU-hours of the whole hosts needed at each moment to run every cell at its time in the trace, on the fastest type of host',
+    'lower bound on the GPU-hours of hosts. It assumes that no cell waits, that all hosts are of the fastest type, and that each host is up only while it is needed',
   ),
   number(
     'trace_end_provisioned_gpu_hours',
@@ -310,7 +310,7 @@ export const SUMMARY_COLUMNS: readonly ReportColumn[] = [
   ),
   number(
     'trace_end_busy_gpu_hours',
-    'GPUs x run time of the cells, counted only until the trace ends (trace_end_ms)',
+    'GPUs × run time of the cells, counted only until the trace ends (trace_end_ms)',
   ),
   number(
     'trace_end_cost',
@@ -368,11 +368,11 @@ export const SUMMARY_COLUMNS: readonly ReportColumn[] = [
   number('host_hours', 'hours for which hosts were up, summed over all hosts, until done_ms'),
   number(
     'cost',
-    'what the provider pays: host-hours x price of their type, booting included, until done_ms',
+    'what the provider pays: host-hours × price of their type, booting included, until done_ms',
   ),
   number(
     'revenue',
-    'what users pay: GPU-hours of running cells x user price + hours of standby replicas x standby rate; under the policy reservation, allocated GPU-hours x user price',
+    'what users pay: the user price for each GPU-hour of running cells, plus the standby rate for each hour of a standby replica. Under the policy `reservation`, they pay only the user price, but for every allocated GPU-hour',
   ),
   number('margin', '(revenue - cost) / revenue'),
   ...[
@@ -384,7 +384,7 @@ export const SUMMARY_COLUMNS: readonly ReportColumn[] = [
     number('over_5s_share', 'share of completed cells that waited over 5 s to start'),
     integer(
       'state_losses',
-      'cells submitted to a kernel that had lost its variables by being stopped',
+      'times that a user came back to run a cell, and found the kernel stopped and its variables lost',
     ),
     number(
       'rerun_gpu_hours',
@@ -435,7 +435,7 @@ export const SUMMARY_COLUMNS: readonly ReportColumn[] = [
     ),
     number(
       'work_gpu_hours',
-      'work done: GPUs x run time of the cells, converted to the speed of the machine on which the trace was recorded',
+      'work done: GPUs × run time of the cells, converted to the speed of the machine on which the trace was recorded',
     ),
     number(
       'trace_end_work_gpu_hours',
@@ -446,7 +446,7 @@ export const SUMMARY_COLUMNS: readonly ReportColumn[] = [
       'energy of the hosts; empty unless hostTypes have idleWatts and busyWatts',
     ),
     integer('user_days', 'days of the trace on which a user submits a cell, added up over users'),
-    number('daily_wait_minutes', 'minutes waited per user and day: waited_hours x 60 / user_days'),
+    number('daily_wait_minutes', 'minutes waited per user and day: waited_hours × 60 / user_days'),
     number('worst_user_daily_wait_minutes', 'the highest daily_wait_minutes of any user'),
     integer('delay_max_ms', 'longest time that a cell waited to start'),
     number(

@@ -26,7 +26,7 @@ const HOST = {
   handOverMs: [0, 'time that a stopping agent gives cells to finish and kernels to move; 0: none'],
   timeLimitMs: [
     0,
-    'time after its start at which a joined host is taken away; 0: never',
+    'how long a joined host stays available after its agent starts, such as the time limit of its Slurm job; 0: no limit',
     LONG_DURATION_BOUNDS,
   ],
   withoutGatewayMs: [0, 'time without a gateway after which a joined agent exits; 0: never'],
@@ -60,7 +60,7 @@ const HOST = {
   ],
   saveAfterMs: [
     500,
-    'how long changed variables are collected before they are written to the store',
+    'delay between a change of variables and their write to the store, so that one write covers several changes',
     ZERO_ALLOWED_BOUNDS,
   ],
   storeCheckMs: [300_000, 'interval between checks that the store still has a saved kernel'],

@@ -22,7 +22,7 @@ const SLEEP = {
   ],
   keepAwakeDays: [
     -1,
-    'idle time until a kernel on your own (not rented) host hibernates, if all its state can be saved; -1: no time limit; 0: hibernateAfterMin applies instead. Unless this is 0, idle kernels also hibernate when RAM is short',
+    'idle time until a kernel on your own (not rented) host hibernates, if all its state can be saved. It hibernates sooner when RAM is short. -1: hibernate only when RAM is short; 0: ignore RAM, and use the timeout hibernateAfterMin',
     { type: 'number', min: -1 },
   ],
   hibernatePinnedAfterMin: [
@@ -116,13 +116,13 @@ const GATEWAY = {
   ],
   userStateMb: [
     0,
-    'a user whose saved variables and named states exceed this size gets no new kernels; 0: unlimited',
+    'a user whose saved variables, including snapshots made with %keep, exceed this size gets no new kernels; 0: unlimited',
   ],
   journalDays: [30, "retention time of the scheduler's journal"],
   journalMb: [256, "largest size of the scheduler's journal"],
   followMs: [
     4_000,
-    "with two gateways: how long a host's vote on which gateway is active stays valid",
+    "how long a host's vote stays valid, when hosts elect one of two gateways as the active one",
   ],
   drainMs: [10_000, 'how long a stopping gateway waits for running cells', ZERO_ALLOWED_BOUNDS],
   provisionMs: [300_000, 'how long a requested host may take to join'],
@@ -131,7 +131,7 @@ const GATEWAY = {
     1_800_000,
     "how long before a host's time limit, as on Slurm, a replacement is requested",
   ],
-  vacateMs: [300_000, "time before a host's time limit at which its cells are interrupted"],
+  vacateMs: [300_000, "if a host has a time limit, as in a Slurm job, its cells are interrupted this long before the limit (at most a quarter of the host's time)"],
   releaseMs: [60_000, 'timeout of moving kernels off a host that is being released'],
 
   /** Interval of the gateway's heartbeats. */

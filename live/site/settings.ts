@@ -65,7 +65,7 @@ const FLAG_ONLY = { member: false } as const;
 export const SHARED_SETTINGS = {
   config: setting(
     'text',
-    "site file (a gateway's default: the file with which it was last started)",
+    'path of the site file; without this flag, a gateway uses the file with which it was last started',
     {
       member: false,
       stored: 'site.path',
@@ -107,7 +107,7 @@ export const DOCKER_SETTING_DEFINITIONS = {
   ),
   image: setting(
     'text',
-    `container image of kernels. nbos install and nbos up --docker set it to ${DEFAULT_IMAGE} when they create a site; any other site keeps the older image`,
+    `container image of kernels. When nbos install or nbos up --docker creates a site, it sets this to ${DEFAULT_IMAGE}. The older default applies only where no image is set`,
     {
       default: image,
       stored: 'docker.image',
@@ -145,7 +145,7 @@ export const DOCKER_SETTING_DEFINITIONS = {
 };
 
 const GPU_DEVICE =
-  'GPUs to use: uuids of NVIDIA GPUs, nvidia for all, or /dev/PATH for pretend ones';
+  'GPUs to use: their UUIDs, or the word `nvidia` for all NVIDIA GPUs. A device file such as /dev/PATH can stand in for a GPU in tests';
 
 /** Settings of `nbos up` and `nbos gateway`. They are in the site file's section `gateway`. */
 export const GATEWAY_SETTINGS = {
@@ -181,7 +181,7 @@ export const GATEWAY_SETTINGS = {
   ),
   'app-url': setting(
     'text',
-    "where browsers find users' web apps, best under a host name of their own, or off (default: the gateway's host name)",
+    "URL at which users' web apps, such as TensorBoard, are served; `off` disables them. By default, the URL has the gateway's host name, but a separate host name is safer",
     { whenDeleted: NONE_VALUE, stored: 'access.app-url' },
   ),
   'app-port': setting(
@@ -206,12 +206,12 @@ export const GATEWAY_SETTINGS = {
   }),
   jupyterlab: setting(
     'pathOrNone',
-    "Python environment whose JupyterLab is served at /lab, or none (default: the kernels', or that on the PATH)",
+    "Python environment whose JupyterLab is served at /lab; `none` serves no JupyterLab. By default, the gateway looks for JupyterLab in the kernels' Python, then on the PATH",
     { whenDeleted: '', stored: 'jupyterlab' },
   ),
   policy: setting(
     'nameOrPath',
-    'name of a policy, or path of a .ts or .js file. Sites with real GPUs, and a plain nbos up, use `auto` instead of the general default',
+    'scheduling policy: a name, or the path of a .ts or .js file. If you set none, a site with real GPUs uses `auto`, as does nbos up without flags. All other sites use the default',
     {
       default: 'notebookos',
       stored: 'policy',
@@ -224,7 +224,7 @@ export const GATEWAY_SETTINGS = {
   ),
   hosts: setting(
     'positive',
-    'number of hosts to start (default 1 for a plain nbos up, otherwise 4). With --listen, it is the most hosts that may join (default 1000, or 16 with autoscaling)',
+    'number of hosts to start (default 4; nbos up without flags starts 1). If hosts join from other machines (--listen), this setting limits their number (default 1000, or 16 with autoscaling)',
   ),
   'min-hosts': setting(
     'count',
@@ -235,7 +235,7 @@ export const GATEWAY_SETTINGS = {
   ),
   'gpus-per-host': setting(
     'count',
-    'GPUs per host. Without --listen, each host simulates this many (default 2, or 8 for a plain nbos up). With --listen, a host that joins uses at most this many. If the site rents machines, give the number that a rented machine has',
+    'GPUs per host. A simulated host has this many (default 2; 8 for nbos up without flags). A host that joins from another machine uses at most this many. If the site rents machines, give the number that a rented machine has',
   ),
   'gpu-device': setting('texts', GPU_DEVICE),
   'take-gpus': setting(
@@ -314,7 +314,7 @@ export const AGENT_SETTINGS = {
   ),
   join: setting(
     'commaList',
-    "HOST:PORT on which each gateway listens for hosts. The default is the site file's gateway.listen, with the host name from gateway.url in place of a wildcard address",
+    "HOST:PORT on which each gateway listens for hosts. Without --join, the agent connects to the site file's gateway.listen; if that is a wildcard address, it uses the host name from gateway.url",
   ),
   keys: setting(
     'path',

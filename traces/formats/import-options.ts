@@ -79,7 +79,7 @@ export const IMPORT_OPTIONS = {
     default: false,
     of: 'tables of jobs',
     meaning:
-      'keep each job in its partition or virtual cluster, on the hostTypes whose `partitions` name it',
+      'run each job only on the hosts of its partition or virtual cluster; each entry of the option hostTypes lists its `partitions`',
   },
   estimates: {
     flag: 'estimates',
@@ -119,7 +119,7 @@ export const IMPORT_OPTIONS = {
     default: '',
     of: 'logs of Slurm, PBS and Kubernetes, and for --gpu-metrics',
     meaning:
-      "which of a log's resources count as GPUs; for example, gres/shard=1/8 counts a shard as an eighth of a GPU. In Slurm's database, a resource is named by its numeric id, such as 1001",
+      "which of a log's resources count as GPUs; for example, gres/shard=1/8 counts a shard as an eighth of a GPU. With --format slurm-db, give --gpu-tres a numeric resource id, such as 1001",
   },
   gpuMetrics: {
     flag: 'gpu-metrics',
@@ -183,7 +183,7 @@ export const IMPORT_OPTIONS = {
     min: 0,
     max: 1e6,
     meaning:
-      'split a session at every pause longer than this many hours. The default, 0, splits only the sessions of notebook files, at pauses over 8 hours',
+      'split a session at every pause longer than this many hours. Without --split-gap, or with 0, only sessions imported from notebook files are split, at pauses over 8 hours',
   },
   splitOnGpuChange: {
     flag: 'split-on-gpu-change',
@@ -214,7 +214,7 @@ export const IMPORT_OPTIONS = {
     default: 'error',
     choices: ['error', 'drop', 'clip', 'spread'],
     meaning:
-      'what to do with a cell larger than any host (drop: omit it; clip: shrink it; spread: run it on several hosts if the policy can, else omit it; error: run it on several hosts if the policy can, else fail)',
+      'what to do with a cell larger than any host (drop: omit it; clip: shrink it; spread: run it on several hosts, or omit it if the policy cannot; error: fail, unless the policy can run it on several hosts)',
   },
   sample: {
     flag: 'sample',
@@ -222,7 +222,7 @@ export const IMPORT_OPTIONS = {
     default: false,
     of: '--format template',
     meaning:
-      'if the workload JSON file specifies a fraction of sessions to sample, keep only that fraction',
+      "keep only a random sample of the sessions, whose size is set by the trace's field sessions_sample_percentage",
   },
   rawIntervalS: {
     flag: 'raw-interval',
@@ -261,7 +261,7 @@ export const IMPORT_OPTIONS = {
     max: 100_000,
     of: '--format raw',
     meaning:
-      'how many GPU samples in a row must be missing for a session to end; CPU samples must be missing too',
+      'a session ends when this many GPU samples in a row are missing, and the limit --raw-cpu-missing is also reached',
   },
   rawCpuMissing: {
     flag: 'raw-cpu-missing',
@@ -271,7 +271,7 @@ export const IMPORT_OPTIONS = {
     max: 100_000,
     of: '--format raw',
     meaning:
-      'how many CPU samples in a row must be missing for a session to end; GPU samples must be missing too',
+      'a session ends when this many CPU samples in a row are missing, and the limit --raw-gpu-missing is also reached',
   },
   nodes: {
     flag: 'nodes',

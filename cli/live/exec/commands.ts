@@ -17,7 +17,7 @@ export const CELL_OUTPUT_FLAGS: FlagTable = {
 
 const NOTEBOOK = {
   notebook: stringOption(
-    'an .ipynb file here, server:PATH for one on the server, or the id of a kernel',
+    'path of a local .ipynb file, server:PATH for a notebook on the server, or the id of a kernel',
     {
       demandOption: true,
     },

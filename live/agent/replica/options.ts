@@ -41,17 +41,17 @@ const KERNEL = {
   ],
   saveWithCellMs: [
     500,
-    'most time that saving may add to a short cell; larger changes are saved when the kernel is idle; 0: no limit',
+    'longest delay that saving variables may add to a short cell; changes that would take longer are saved when the kernel is idle; 0: no limit',
     ZERO_ALLOWED_BOUNDS,
   ],
   slowSaveMs: [
     0,
-    'a save that takes longer than this counts as slow; 0: no save does. After a slow save, the next is postponed until the kernel has been idle for saveIdleMs, or its cells have run 10 times as long as the save took (with saveShare=0.1)',
+    'if saving variables takes longer than this, the next save is postponed; 0: never. For example, with saveShare=0.1, a save of 6 s postpones the next until cells have run for 60 s. The next save is also made once the kernel has been idle for saveIdleMs',
     ZERO_ALLOWED_BOUNDS,
   ],
   maxLagMs: [
     300_000,
-    'if a kernel is too busy to be saved for this long, its next cell waits for the save',
+    "how long a busy kernel's variables may stay unsaved; after that, its next cell waits until they are saved",
   ],
 
   /** Interval of recording changes while threads or timers run. */

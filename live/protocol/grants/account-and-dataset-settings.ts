@@ -58,7 +58,7 @@ export const ACCOUNTS_SCHEMA = z.strictObject({
   users: z
     .record(TEXT, z.union([ACCOUNT, NUMBERS]))
     .default({})
-    .describe('by user: the name of an account, or `{"uid", "gid", "groups", "name"}`'),
+    .describe('maps each user name to a Unix account, given as an account name or as an object `{"uid", "gid", "groups", "name"}`'),
   minUid: ID.min(MIN_KERNEL_UID)
     .default(1000)
     .describe('accounts with a uid below this number are refused (default 1000)'),
@@ -147,11 +147,11 @@ export const GRANT_SECTION_SCHEMAS = {
   environments: z
     .record(NAME, ENVIRONMENT)
     .optional()
-    .describe('[images and Pythons](../users.md#environments) that users choose, by name'),
+    .describe('[container images and Python installations](../users.md#environments) that users can choose for their kernels, as an object with one key per environment'),
   datasets: z
     .record(NAME, DATASET)
     .optional()
-    .describe('[directories that kernels get](../users.md#data-sets-and-caches), by name'),
+    .describe('[directories that are made available to kernels](../users.md#data-sets-and-caches), as an object with one key per data set'),
 };
 
 /** The site file's `accounts` section: how NotebookOS users map to Unix accounts. */

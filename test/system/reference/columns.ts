@@ -16,7 +16,7 @@ export function columnsPage(): string {
     codeTable(DELAY_REASONS, 'What happened to the cell'),
     '## Refusal codes',
     '`nbos explain` and `events.csv` use the refusal codes to say why a host did not take a cell. A replica is a copy of a kernel, and a host holds at most one replica of each kernel.',
-    codeTable(HOST_REFUSALS, 'Why the host did not take the cell'),
+    codeTable(HOST_REFUSALS, 'Why the host was ruled out'),
   ]);
 }
 

@@ -107,7 +107,7 @@ export function commandsPage(): string {
 function settingSources(): Source[] {
   const settings = settingRows();
   return ['', 'docker', 'gateway', 'agents'].map((section) => ({
-    reference: `set the [site file](site-file.md)'s ${section && `${code(section)} `}settings of the same names`,
+    reference: `override the [site file](site-file.md)'s ${section && `${code(section)} `}settings of the same names`,
     rows: settings
       .filter(({ path }) => path.slice(0, -1).join('.') === section)
       .map(({ path, meaning }) => [

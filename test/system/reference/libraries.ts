@@ -83,7 +83,7 @@ export function librariesPage(cases: readonly LibraryCase[]): string {
       [
         'Import name',
         'Classes that are restored',
-        'Other state that is restored after a move',
+        'Titles of other tests in which state is restored',
         'What keeps a kernel from hibernating or moving',
       ],
       rows,
@@ -100,8 +100,8 @@ export function librariesPage(cases: readonly LibraryCase[]): string {
       "* A kernel cannot move if an untested library's own code pickles one of your objects, because that code may leave something out.",
       "* A kernel cannot move if an untested library's global state, such as a counter, a cache or a random generator, has changed since " +
         "the import. Changes to a library's loggers and simple settings are saved, so they do not prevent a move.",
-      '* A kernel cannot move after a cell has called an untested library with hidden state, such as state in native code. When in doubt, NotebookOS assumes that a cell has ' +
-        'called the library. Merely importing an untested native library in a cell does not prevent a move. Importing an untested native library at the top of one of your own modules does prevent a move.',
+      '* A kernel cannot move to a new process once a cell has called an untested library that may keep hidden state, for example in native code. If NotebookOS cannot tell whether a cell has ' +
+        'called an untested library, it assumes that the cell has. Merely importing an untested native library in a cell does not prevent a move. A kernel cannot move or hibernate if one of your own modules imports an untested native library at its top level.',
     ].join('\n'),
     'A kernel uses a library if a cell imports it, a module beside the notebook imports it at its ' +
       'top level, or a variable holds one of its objects. The standard library, your own modules ' +

@@ -55,7 +55,7 @@ export function optionsPage(): string {
   return page('Options', [
     'Set options with `--set name=value` or `--config file.json`. Option names end in their unit, and ' +
       'times in ms may be written like `30s` or `17.5h`. A ' +
-      'distribution is a list of `[percent, ms]` points. `nbos config` also prints bounds and ' +
+      'distribution is a list of `[percent, ms]` points. `nbos config` lists the options with their legal values and ' +
       'the source of each default; with `--json`, it prints long defaults in full.',
     'Policies override some defaults. If an option has a different default under a plain `nbos up`, the tables ' +
       'add that default in parentheses. `nbos config --effective` shows the values of a running gateway.',

@@ -66,13 +66,13 @@ const JUPYTER: Descriptions = {
   'GET /api/kernels/{id}': { summary: 'One kernel' },
   'DELETE /api/kernels/{id}': {
     summary:
-      "Shut a kernel down. With `final`, its variables are deleted too. With `stop`, even cells marked to keep running are stopped. Send `gone` to report that the kernel's client has exited; a notebook's unfinished cells then keep running. To give a new kernel this kernel's `%gpus` setting, send `final` and `successor=TEXT`, then create the new kernel with the same `successor`",
+      "Shut a kernel down, unless an unfinished cell is marked to keep running, as with `# nbos: detach`. `stop` shuts it down in any case. `final` does the same, and deletes its variables. `gone` reports that the client has exited, so a notebook's kernel stays up if any cell is unfinished. `successor=TEXT`, sent with `final`, passes the kernel's `%gpus` setting to a new kernel that you create with the same `successor`",
     status: 204,
     query: ['final', 'stop', 'gone', 'successor'],
   },
   'POST /api/kernels/{id}/interrupt': {
     summary:
-      'Interrupt a kernel; with `may_shut_down`, cells marked to keep running are spared if a shutdown follows',
+      'Interrupt a kernel. Send `may_shut_down` if this may be the interrupt that Jupyter sends just before a shutdown. If a cell is marked to keep running (`# nbos: detach`), the gateway then waits 1.5 s, and interrupts only if the client is still connected',
     status: 204,
     query: ['may_shut_down'],
   },
@@ -335,7 +335,7 @@ const USERS: Descriptions = {
     returns: 'JobStatus',
   },
   'POST /nbos/jobs/{id}/input': {
-    summary: 'Send input to your job; repeat it until the answer has `taken: true`',
+    summary: 'Send input to your job. If the response has `taken: false`, the job could not accept the input yet, so send the same request again',
     body: JOB_INPUT_BODY,
   },
   'GET /nbos/secrets': { summary: 'Names of your secrets', returns: 'SecretRecord[]' },
@@ -502,7 +502,7 @@ const LAB: Descriptions = {
   'GET /nbos/trash': { summary: 'Your deleted files and directories' },
   'POST /nbos/trust': {
     summary:
-      'Mark a version of a notebook as trusted. The field `to` holds its SHA-256. If the optional field `from` holds the SHA-256 of an untrusted version, the request has no effect',
+      "Mark a version of a notebook as trusted; the field `to` is that version's SHA-256. To trust it only if an earlier version is trusted, also send the earlier version's SHA-256 as `from`",
     body: contents.TRUST_NOTEBOOK_BODY,
     status: 204,
   },

@@ -22,7 +22,7 @@ export function settingRows(path: readonly string[] = []): { path: string[]; mea
 export function sitePage(): string {
   return page('The site file', [
     'The JSON file of `--config` [describes a site](setups.md#a-gateway-on-its-own-machine). The file holds ' +
-      'the settings below, and any [option](options.md) at its top level. Most settings also have ' +
+      'the settings in the table below. You can also set any [option](options.md), such as `maxCellMs`, as a top-level key of the site file. Most settings also have ' +
       "a flag of the same name (`--tls-cert` for `tlsCert`), which overrides the file. Relative paths start at the file's directory. " +
       'For an editor, set `$schema` to the path of [site.schema.json](site.schema.json).',
     table(

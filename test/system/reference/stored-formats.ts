@@ -119,7 +119,7 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
     ],
     'live/gateway/contents/last-seen-versions.ts': [
       '`gateway/notebook-readers/`',
-      'fingerprints of the cells that each client has read',
+      "hashes of a notebook's cells as each client last saw them, used to merge edits when the client saves",
     ],
     'live/gateway/server/lab/preferences.ts': [
       '`gateway/lab/`',
@@ -168,7 +168,7 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
       'Raft identity',
       "which member of its kernel's Raft group a replica is",
     ],
-    'live/protocol/log/entries.ts': ['kernel log entry', 'cells and state changes'],
+    'live/protocol/log/entries.ts': ['kernel log entry', "one entry of a kernel's Raft log, such as a cell's submission or the changes that it made to variables"],
     'live/protocol/log/undo-history-format.ts': [
       'undo history',
       'earlier states, inside the kernel state',
@@ -187,11 +187,11 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
     ],
     'live/stores/redis-store.ts': [
       'Redis object',
-      'with Redis as the store of saved variables: the record that describes the chunks into which a stored file is split',
+      'manifest of one file of saved variables, which is stored in Redis in chunks',
     ],
     'live/protocol/wire/messages.ts': [
       'wire protocol',
-      'messages between gateway and agents; not stored',
+      "network messages between the gateway and the hosts' agents",
     ],
   },
 };
@@ -219,7 +219,7 @@ export function formatsPage(all: readonly Source[] = sources()): string {
     ...Object.entries(SECTIONS).flatMap(([heading, formats]) => [
       `## ${heading}`,
       table(
-        ['Stored', 'Version', 'Content'],
+        ['File or format', 'Version', 'Content'],
         Object.entries(formats).map(([path, [stored, content]]) => [
           stored,
           `[${versions.get(path)}](../../${path})`,
