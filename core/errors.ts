@@ -79,7 +79,8 @@ export const ERROR_CODES = {
   'entry-too-large': "An entry is too large for a kernel's Raft log.",
   'no-quorum': "A majority of a kernel's hosts cannot be reached.",
   'not-leader': 'A replica that is not the Raft leader was asked to add or remove replicas.',
-  'change-refused': 'NotebookOS refused to make a change, such as adding a replica to a kernel or altering its own installation.',
+  'change-refused':
+    'NotebookOS refused to make a change, such as adding a replica to a kernel or altering its own installation.',
   'replica-stopped': "A kernel's copy (replica) on a host has stopped.",
   'provision-failed': 'A host could not be provisioned or released.',
   'image-failed': 'The container image for kernels could not be built.',

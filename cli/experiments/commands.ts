@@ -159,7 +159,9 @@ export function addExperimentCommands(program: CommandParser): void {
       seed: integerOption('seed', 0, 'random seed of the workload and the simulation', {
         default: '1',
       }),
-      out: stringOption('output folder; earlier results in it are overwritten (default results/demo; with --server, results/server)'),
+      out: stringOption(
+        'output folder; earlier results in it are overwritten (default results/demo; with --server, results/server)',
+      ),
       all: booleanOption('print every measure, as `nbos compare` does'),
       ...SERVER,
     },

@@ -134,7 +134,9 @@ function addServing(program: CommandParser, load: PolicyLoader): void {
         'make a separate key file for each of these hosts, such as h1,h2; without this flag, all hosts share the file agents.keys',
       ),
       out: stringOption('folder for the files ID.keys (default DATA/keys/hosts)'),
-      renew: booleanOption('make new keys for the hosts listed in --hosts, and revoke their old keys'),
+      renew: booleanOption(
+        'make new keys for the hosts listed in --hosts, and revoke their old keys',
+      ),
       secret: stringOption(
         'when run in a pod: name of a Kubernetes secret to create, with the shared keys and a first token',
       ),
@@ -302,7 +304,9 @@ function addChanging(program: CommandParser): void {
     const name: FlagTable = {
       name: { type: 'string', describe: 'name of the user', demandOption: true },
     };
-    const label = stringOption("label that identifies one of the user's tokens, if the user has several");
+    const label = stringOption(
+      "label that identifies one of the user's tokens, if the user has several",
+    );
     const options = {
       label,
       admin: booleanOption(

@@ -49,7 +49,9 @@ function flagOf(name: string, { kind, meaning, default: standard }: SettingDefin
     case 'paths':
       return { type: 'array', string: true, requiresArg: true, describe };
     case 'commaList':
-      return stringOption(`${describe}. To give --${name} several values, separate them with commas`);
+      return stringOption(
+        `${describe}. To give --${name} several values, separate them with commas`,
+      );
     default:
       return stringOption(describe, { requiresArg: kind !== 'optionalText' });
   }

@@ -432,7 +432,8 @@ export const OPTIONS = {
       min: -1,
       max: 2_147_483_647,
       source: 'code',
-      meaning: 'separate random seed for latencies, to vary them alone; -1: use the value of the option `seed`',
+      meaning:
+        'separate random seed for latencies, to vary them alone; -1: use the value of the option `seed`',
     },
     gatewayMinMs: {
       default: 1,

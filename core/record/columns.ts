@@ -212,7 +212,10 @@ export const TIMELINE_COLUMNS: readonly ReportColumn[] = [
   integer('placements_waiting', 'kernels that wait for a host'),
   integer('prewarmed_containers', 'idle containers that were started in advance'),
   number('oracle_gpus', 'GPUs that would be in use if no cell ever waited'),
-  integer('oracle_hosts', 'hosts that would be needed if no cell ever waited, assuming that all are of the first type in the option hostTypes'),
+  integer(
+    'oracle_hosts',
+    'hosts that would be needed if no cell ever waited, assuming that all are of the first type in the option hostTypes',
+  ),
 ];
 
 /** Each sample has a row for each GPU, and a row with `host` -1 for what belongs to no GPU. */
@@ -291,14 +294,23 @@ export const SUMMARY_COLUMNS: readonly ReportColumn[] = [
   integer('aborted', 'cells aborted by faults'),
   integer('rejected', 'cells rejected'),
   integer('unfinished', 'cells not finished at the end of the run'),
-  number('provisioned_gpu_hours', 'GPU-hours of all hosts while they were up, counted until the run ends (done_ms)'),
+  number(
+    'provisioned_gpu_hours',
+    'GPU-hours of all hosts while they were up, counted until the run ends (done_ms)',
+  ),
   number(
     'allocated_gpu_hours',
     'GPU-hours allocated to reservations and running cells, counted until the run ends (done_ms)',
   ),
-  number('bound_gpu_hours', 'GPU-hours held by running cells, counted until the run ends (done_ms)'),
+  number(
+    'bound_gpu_hours',
+    'GPU-hours held by running cells, counted until the run ends (done_ms)',
+  ),
   number('busy_gpu_hours', 'GPUs × run time of the cells, at the speed at which they ran'),
-  number('demanded_gpu_hours', 'GPU-hours requested by sessions while they were open, counted until the run ends (done_ms)'),
+  number(
+    'demanded_gpu_hours',
+    'GPU-hours requested by sessions while they were open, counted until the run ends (done_ms)',
+  ),
   number('oracle_gpu_hours', 'total work in the trace: GPUs × run time of all its cells'),
   number(
     'oracle_host_gpu_hours',

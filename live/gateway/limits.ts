@@ -131,7 +131,10 @@ const GATEWAY = {
     1_800_000,
     "how long before a host's time limit, as on Slurm, a replacement is requested",
   ],
-  vacateMs: [300_000, "if a host has a time limit, as in a Slurm job, its cells are interrupted this long before the limit (at most a quarter of the host's time)"],
+  vacateMs: [
+    300_000,
+    "if a host has a time limit, as in a Slurm job, its cells are interrupted this long before the limit (at most a quarter of the host's time)",
+  ],
   releaseMs: [60_000, 'timeout of moving kernels off a host that is being released'],
 
   /** Interval of the gateway's heartbeats. */

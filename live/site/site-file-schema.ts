@@ -60,7 +60,9 @@ export function siteSchema(folder: string) {
       ...membersOf(SHARED_SETTINGS),
       docker: z
         .union([z.boolean(), section(DOCKER_SETTING_DEFINITIONS)])
-        .describe('to run kernels in containers, give `true` or an object with the `docker.*` settings'),
+        .describe(
+          'to run kernels in containers, give `true` or an object with the `docker.*` settings',
+        ),
       gateway: section({ ...GATEWAY_SETTINGS, ...MULTI_HOST_SETTINGS }),
       agents: section(AGENT_SETTINGS).refine(({ join }) => String(join) !== '', {
         path: ['join'],

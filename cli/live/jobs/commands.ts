@@ -38,7 +38,9 @@ export const JOB_FLAGS: FlagTable = {
 
 const SELECTION: FlagTable = {
   all: booleanOption('all your unfinished jobs, except shells'),
-  user: stringOption("for administrators: make --all and job names refer to this user's jobs instead of your own"),
+  user: stringOption(
+    "for administrators: make --all and job names refer to this user's jobs instead of your own",
+  ),
 };
 const SELECTED: FlagTable = { jobs: { type: 'string', describe: 'ids or names of the jobs' } };
 

@@ -58,7 +58,9 @@ export const ACCOUNTS_SCHEMA = z.strictObject({
   users: z
     .record(TEXT, z.union([ACCOUNT, NUMBERS]))
     .default({})
-    .describe('maps each user name to a Unix account, given as an account name or as an object `{"uid", "gid", "groups", "name"}`'),
+    .describe(
+      'maps each user name to a Unix account, given as an account name or as an object `{"uid", "gid", "groups", "name"}`',
+    ),
   minUid: ID.min(MIN_KERNEL_UID)
     .default(1000)
     .describe('accounts with a uid below this number are refused (default 1000)'),
@@ -147,11 +149,15 @@ export const GRANT_SECTION_SCHEMAS = {
   environments: z
     .record(NAME, ENVIRONMENT)
     .optional()
-    .describe('[container images and Python installations](../users.md#environments) that users can choose for their kernels, as an object with one key per environment'),
+    .describe(
+      '[container images and Python installations](../users.md#environments) that users can choose for their kernels, as an object with one key per environment',
+    ),
   datasets: z
     .record(NAME, DATASET)
     .optional()
-    .describe('[directories that are made available to kernels](../users.md#data-sets-and-caches), as an object with one key per data set'),
+    .describe(
+      '[directories that are made available to kernels](../users.md#data-sets-and-caches), as an object with one key per data set',
+    ),
 };
 
 /** The site file's `accounts` section: how NotebookOS users map to Unix accounts. */

@@ -5,7 +5,10 @@ import { type Channel, type JupyterMessage, messageBytes } from './message.ts';
 import { buildStreamNote } from './user-notes.ts';
 
 const INBOX = {
-  maxQueuedBytes: [64 * 2 ** 20, 'limit on the total size of the client messages that wait for one kernel process'],
+  maxQueuedBytes: [
+    64 * 2 ** 20,
+    'limit on the total size of the client messages that wait for one kernel process',
+  ],
 
   /** Most client messages, except cells, waiting for a kernel process. */
   maxQueued: 1_000,

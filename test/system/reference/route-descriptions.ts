@@ -335,7 +335,8 @@ const USERS: Descriptions = {
     returns: 'JobStatus',
   },
   'POST /nbos/jobs/{id}/input': {
-    summary: 'Send input to your job. If the response has `taken: false`, the job could not accept the input yet, so send the same request again',
+    summary:
+      'Send input to your job. If the response has `taken: false`, the job could not accept the input yet, so send the same request again',
     body: JOB_INPUT_BODY,
   },
   'GET /nbos/secrets': { summary: 'Names of your secrets', returns: 'SecretRecord[]' },

@@ -168,7 +168,10 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
       'Raft identity',
       "which member of its kernel's Raft group a replica is",
     ],
-    'live/protocol/log/entries.ts': ['kernel log entry', "one entry of a kernel's Raft log, such as a cell's submission or the changes that it made to variables"],
+    'live/protocol/log/entries.ts': [
+      'kernel log entry',
+      "one entry of a kernel's Raft log, such as a cell's submission or the changes that it made to variables",
+    ],
     'live/protocol/log/undo-history-format.ts': [
       'undo history',
       'earlier states, inside the kernel state',
