@@ -146,7 +146,10 @@ test('a wait for memory stays listed when its cell is cut off, and is not shown 
 test('a wait inside an allocation is listed, drawn as a wait, and left out of the run', async () => {
   const [kernel, client] = await opened();
   const cell = client.run(`${USES_GPU}hang`);
-  await pageOnce(({ view }) => view.gpuUsage.gpus[0]?.holders[0]?.memoryMb);
+  // The driver's own reserve is a holder with memory too, before any cell runs.
+  await pageOnce(({ view }) =>
+    view.gpuUsage.gpus[0]?.holders.some(({ state, memoryMb }) => state === 'running' && memoryMb),
+  );
   const { run } = kit.agents.groups.get(kernel)!;
   run!.awaitsRoom = true;
   const during = await pageOnce(({ waits }) => waits[0]?.largestPart.cause === 'waited-for-memory');
