@@ -11,6 +11,10 @@ const PATH =
 export const missingChromium = existsSync(PATH) ? '' : `${PATH} is missing: set NBOS_CHROMIUM`;
 
 /** `wrap` returns a program that starts the browser, for example in another network. */
-export function launchChromium(wrap = (path: string) => path): Promise<Browser> {
-  return chromium.launch({ executablePath: wrap(PATH), args: ['--no-sandbox', '--disable-gpu'] });
+export function launchChromium(
+  wrap = (path: string) => path,
+  flags: readonly string[] = [],
+): Promise<Browser> {
+  const args = ['--no-sandbox', '--disable-gpu', ...flags];
+  return chromium.launch({ executablePath: wrap(PATH), args });
 }

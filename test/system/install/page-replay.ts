@@ -14,9 +14,11 @@ const JOBS = `job_id,num_gpu,submit_time,iterations,model_name,duration,interval
 /** An administrator generates a trace, uploads and replays another, and downloads the results. */
 export async function replayFromPage(server: Server): Promise<void> {
   const token = (await server.run('nbos token add admin --admin --label page 2>/dev/null')).trim();
-  const browser = await launchChromium((path) => server.inNetwork(path));
+  // Playwright's `ignoreHTTPSErrors` does not cover a download that opens a new connection.
+  const flags = ['--ignore-certificate-errors'];
+  const browser = await launchChromium((path) => server.inNetwork(path), flags);
   try {
-    const page = await browser.newPage({ ignoreHTTPSErrors: true });
+    const page = await browser.newPage();
     page.setDefaultTimeout(WAIT_MS);
     const button = (name: string) => page.getByRole('button', { name, exact: true });
     const download = async (name: string): Promise<string> => {
