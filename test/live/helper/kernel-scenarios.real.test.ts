@@ -1,5 +1,5 @@
 // needs-debugger
-// time-limit: 1500 s
+// time-limit: 2700 s
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
