@@ -31,7 +31,9 @@ test.before(async () => {
   machine = engines.all[0]!;
   saved = join(engines.folder, 'saved');
   mkdirSync(saved);
-  const tar = spawn('tar', ['-x', '--directory', saved], { stdio: ['pipe', 'ignore', 'inherit'] });
+  // Without --ignore-zeros, tar exits at the archive's end marker, before the response has ended.
+  const words = ['-x', '--ignore-zeros', '--directory', saved];
+  const tar = spawn('tar', words, { stdio: ['pipe', 'ignore', 'inherit'] });
   const ended = once(tar, 'exit');
   await pipeline(await machine.docker.getImage(DEFAULT_IMAGE).get(), tar.stdin!);
   assert.equal(await ended, [0, null]);
