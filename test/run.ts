@@ -9,6 +9,7 @@ import { inOwnNetwork } from './support/runner/own-network.ts';
 import type { FileResult } from './support/runner/run-file.ts';
 import { spareCpu } from './support/runner/spare-cpu.ts';
 import { TIERS, tierMistakes } from './support/runner/tiers.ts';
+import type { EarlyFailure } from './support/runner/watched-uvu.ts';
 import type { Skip } from './support/skip.ts';
 
 const USAGE = `node dist/test/run.js [--slow] [--real] [--gpu] [OPTION …] [PART OF A FILE'S NAME …]
@@ -177,13 +178,18 @@ function runFile(file: string, name: string, options: Options): Promise<Outcome>
   child.stdout?.on('data', (piece: Buffer) => pieces.push(piece));
   child.stderr?.on('data', (piece: Buffer) => pieces.push(piece));
   let result: FileResult | undefined;
+  let earlyFailures = '';
   let late = false;
   let timer = setTimeout(() => {
     late = true;
     endGroup(child);
   }, limit * 1000);
-  child.on('message', (message) => {
-    result = message as FileResult;
+  child.on('message', (message: FileResult | EarlyFailure) => {
+    if ('failure' in message) {
+      earlyFailures += message.failure;
+      return;
+    }
+    result = message;
     clearTimeout(timer);
     // Node can deadlock in process.exit() while V8 compiles in the background.
     timer = setTimeout(() => endGroup(child), ENDING_MS);
@@ -199,7 +205,8 @@ function runFile(file: string, name: string, options: Options): Promise<Outcome>
         const problem = problemOf(result, late ? limit : 0, code, signal);
         const { passed, failed, skipped, skips } = result ?? EMPTY;
         const counts = { passed, failed: problem && failed === 0 ? 1 : failed, skipped, skips };
-        done({ name, ...counts, problem, output: Buffer.concat(pieces).toString(), seconds });
+        const output = Buffer.concat(pieces).toString() + (result ? '' : earlyFailures);
+        done({ name, ...counts, problem, output, seconds });
       }, 20);
     });
   });

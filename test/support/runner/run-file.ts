@@ -1,3 +1,4 @@
+import { registerHooks } from 'node:module';
 import { pathToFileURL } from 'node:url';
 import type { Skip } from '../skip.ts';
 
@@ -12,6 +13,16 @@ export interface FileResult {
 type Suite = () => Promise<[errors: string | true, ran: number, skipped: number, total: number]>;
 type Queues = { UVU_DEFER?: number; UVU_INDEX?: number; UVU_QUEUE?: (string | null | Suite)[][] };
 
+async function importWithWatchedUvu(file: string): Promise<void> {
+  const watched = import.meta.resolve('./watched-uvu.js');
+  await import(watched);
+  const hooks = registerHooks({
+    resolve: (specifier, context, next) => next(specifier === 'uvu' ? watched : specifier, context),
+  });
+  await import(pathToFileURL(file).href);
+  hooks.deregister();
+}
+
 /**
  * Runs the suites that a file registers with uvu; a suite whose `before` threw counts as failed.
  */
@@ -22,7 +33,7 @@ async function runFile(file: string): Promise<FileResult> {
   queues.UVU_INDEX = 0;
   queues.UVU_QUEUE = [suites];
   globalThis.nbosSkips = [];
-  await import(pathToFileURL(file).href);
+  await importWithWatchedUvu(file);
   let passed = 0;
   let total = 0;
   let skipped = 0;
@@ -30,7 +41,6 @@ async function runFile(file: string): Promise<FileResult> {
     if (typeof suite !== 'function') continue;
     const [errors, ran, left, all] = await suite();
     if (errors !== true) process.stdout.write(`\n${errors}\n`);
-    else if (ran < all) process.stdout.write('\na before or after hook threw\n');
     passed += ran;
     total += all;
     skipped += left;

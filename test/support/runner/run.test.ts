@@ -7,7 +7,6 @@ import * as assert from 'uvu/assert';
 import { PROJECT_ROOT } from '../skip.ts';
 
 const RUNNER = join(PROJECT_ROOT, 'dist', 'test', 'run.js');
-const UVU = join(PROJECT_ROOT, 'node_modules', 'uvu', 'dist', 'index.mjs');
 const SKIP = join(PROJECT_ROOT, 'dist', 'test', 'support', 'skip.js');
 
 /** Runs the runner on a folder of the given files; their text starts after the import of uvu. */
@@ -16,7 +15,7 @@ function run(files: Record<string, string>, ...words: string[]) {
   try {
     for (const [name, text] of Object.entries(files)) {
       mkdirSync(dirname(join(dir, name)), { recursive: true });
-      writeFileSync(join(dir, name), `import { test } from '${UVU}';\n${text}\n`);
+      writeFileSync(join(dir, name), `import { test } from 'uvu';\n${text}\n`);
     }
     writeFileSync(join(dir, 'package.json'), '{"type":"module"}');
     const { stdout, status, signal } = spawnSync(
@@ -71,12 +70,13 @@ test('a file without tests fails', () => {
   assert.is(status, 1);
 });
 
-test('a file that hangs is ended at its own time limit', () => {
+test('a file that hangs is ended at its own time limit, and shows what failed before', () => {
   const { lines, text } = run({
-    'a.test.js': `\n// time-limit: 1 s\n\ntest('for ever', () => new Promise((r) => setInterval(() => r, 1000))); test.run();`,
+    'a.test.js': `\n// time-limit: 2 s\n\ntest('wrong', () => { throw new Error('six is not nine'); }); test('for ever', () => new Promise((r) => setInterval(() => r, 1000))); test.run();`,
   });
   assert.is(lines.at(-1), '0 passed, 1 failed');
-  assert.match(text, 'not done after 1 s');
+  assert.match(text, 'not done after 2 s');
+  assert.match(text, /FAIL +"wrong"\n +Error: six is not nine/);
 });
 
 test('a file that crashes or exits early fails', () => {
@@ -91,8 +91,11 @@ test('a file that crashes or exits early fails', () => {
   assert.is(run({ 'a.test.js': `import './absent.js';` }).status, 1);
 });
 
-test('a hook that throws fails its suite', () => {
-  const { lines } = run({ 'a.test.js': `test.before(() => { throw new Error('no'); }); ${GOOD}` });
+test('a hook that throws fails its suite, and its error is shown', () => {
+  const { lines, text } = run({
+    'a.test.js': `test.before(() => { throw new Error('no engine'); }); ${GOOD}`,
+  });
+  assert.match(text, /FAIL +"a before hook"\n +Error: no engine/);
   assert.is(lines.at(-1), '0 passed, 2 failed');
 });
 
@@ -130,7 +133,7 @@ test('a missing part is skipped aloud, also with CI=true, unless parts are requi
   writeFileSync(join(dir, 'package.json'), '{"type":"module"}');
   writeFileSync(
     join(dir, 'a.test.js'),
-    `import { test } from '${UVU}'; import { testWithPart } from '${SKIP}';
+    `import { test } from 'uvu'; import { testWithPart } from '${SKIP}';
      testWithPart(test, 'no Slurm here', 'submits', () => {}); test('other', () => {}); test.run();`,
   );
   const last = (NBOS_REQUIRE_PARTS: string) =>
