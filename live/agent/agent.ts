@@ -322,6 +322,7 @@ class RunningAgent implements Agent {
       onBlob: (from, message, frames) => this.#blobs?.take(from, message, frames),
       onDown: (down) => this.#blobs?.linkDown(down),
       gatewayHeardAt: () => this.#link?.heardAt ?? Number.NEGATIVE_INFINITY,
+      endingKernels: () => this.#replicas?.endingKernels() ?? [],
     };
     try {
       return await PeerLinks.listen(options);

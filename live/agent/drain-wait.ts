@@ -3,20 +3,26 @@ import type { KernelReport } from '../protocol/wire/messages.ts';
 
 const POLL_MS = 250;
 
+interface DrainedReplicas {
+  readonly size: number;
+  readonly mustSaveNow: boolean;
+  reports(): readonly KernelReport[];
+}
+
 /**
  * Resolves once all kernels have left this host, or after `limitMs`. Also resolves after `quietMs`
  * without a running cell or a migration: the remaining kernels then have nowhere to go, and other
- * hosts have their logs too.
+ * hosts have their logs too. Resolves at once if a running cell could not be saved later.
  */
 export async function waitUntilDrained(
-  replicas: { readonly size: number; reports(): readonly KernelReport[] },
+  replicas: DrainedReplicas,
   limitMs: number,
   quietMs: number,
   isMoving: () => boolean,
 ): Promise<void> {
   const end = performance.now() + limitMs;
   let [size, quietFrom] = [replicas.size, performance.now()];
-  while (replicas.size > 0 && performance.now() < end) {
+  while (replicas.size > 0 && !replicas.mustSaveNow && performance.now() < end) {
     if (replicas.size !== size || isMoving() || replicas.reports().some(runsHere)) {
       size = replicas.size;
       quietFrom = performance.now();

@@ -79,6 +79,8 @@ export interface PeerTransport {
   ): Promise<string | undefined>;
   /** performance.now() of the last message from the host, or -Infinity. */
   lastContact(host: string): number;
+  /** Whether that host last said that it will end this kernel once its variables are saved. */
+  isEnding(host: string, kernel: string): boolean;
   /**
    * How long the gateway may have been running without contact to this host. 0 while there is
    * contact, and when the gateway is down for all hosts.
@@ -194,6 +196,10 @@ export interface ReplicaHandle {
   flush(releasesLeftovers?: boolean): Promise<SavedStateReport>;
   /** Saves the cells that are not saved yet, before the agent stops. Never rejects. */
   saveLast?(): Promise<void>;
+  /** Whether the agent or Docker is stopping, and waits only for the kernel's last save. */
+  readonly isEnding?: boolean;
+  /** Whether a cell runs here whose standbys are stopping, so that it can be saved only now. */
+  readonly mustSaveNow?: boolean;
   /** Whether the kernel's running cell is paused for other users' cells. */
   readonly isSuspended?: boolean;
   /** After `saveLast`: ends the kernel's process for good, while the Raft log stays in use. */

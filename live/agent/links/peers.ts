@@ -57,6 +57,8 @@ export interface PeerLinksOptions {
   onDown(host: string): void;
   /** performance.now() of the last message from the gateway, or -Infinity. */
   gatewayHeardAt(): number;
+  /** The kernels that this host will end as soon as their variables are saved. */
+  endingKernels(): readonly string[];
 }
 
 interface Peer {
@@ -80,6 +82,7 @@ interface Peer {
    * with its own to verify the copy.
    */
   describes?: boolean;
+  ending?: readonly string[];
 }
 
 /** A peer or gateway that was heard within this time counts as alive. */
@@ -254,6 +257,10 @@ export class PeerLinks implements PeerTransport {
     return this.#peers.get(host)?.lastContact ?? Number.NEGATIVE_INFINITY;
   }
 
+  isEnding(host: string, kernel: string): boolean {
+    return this.#peers.get(host)?.ending?.includes(kernel) ?? false;
+  }
+
   /** The silent peers. One on another machine counts as silent until it has been heard once. */
   unheard(): string[] {
     const before = performance.now() - UNHEARD_MS;
@@ -363,7 +370,8 @@ export class PeerLinks implements PeerTransport {
     const at = performance.now();
     const gatewayMs = at - this.#options.gatewayHeardAt();
     const heard = Number.isFinite(gatewayMs) ? { gatewayMs } : {};
-    const more = { takesLarge: true, describes: true, ...heard };
+    const ending = this.#options.endingKernels();
+    const more = { takesLarge: true, describes: true, ending, ...heard };
     for (const [host, peer] of this.#peers) {
       this.send(host, { t: 'peer-beat', at, echo: peer.lastHeartbeat, resting: [], ...more });
       // Give up on a silent host's `describe` requests. Their own timeout allows minutes for
@@ -382,6 +390,7 @@ export class PeerLinks implements PeerTransport {
         peer.lastHeartbeat = message.at;
         peer.takesLarge = message.takesLarge === true;
         peer.describes = message.describes === true;
+        peer.ending = Array.isArray(message.ending) ? message.ending : [];
         if (typeof message.gatewayMs === 'number')
           peer.gatewayHeardAt = performance.now() - message.gatewayMs;
         return;

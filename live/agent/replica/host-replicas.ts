@@ -418,6 +418,15 @@ export class HostReplicas {
     return found;
   }
 
+  endingKernels(): string[] {
+    const ending = this.#replicas.values().filter(({ isEnding }) => isEnding);
+    return Array.from(ending, ({ kernel }) => kernel);
+  }
+
+  get mustSaveNow(): boolean {
+    return this.#replicas.values().some(({ mustSaveNow }) => mustSaveNow);
+  }
+
   /** Saves the cells that are not saved yet, of all kernels. Never rejects. */
   async saveLast(): Promise<void> {
     const replicas = [...this.#replicas.values()];

@@ -68,6 +68,7 @@ import { forkedState } from '../undo/forked-state.ts';
 import { AppliedEntryNotifier } from './applied-entry-notifier.ts';
 import { DeferredSaves } from './deferred-saves.ts';
 import { evacuateLastCopy } from './evacuate-last-copy.ts';
+import { isMajorityLeaving, type KernelPeers, standbyWaitMs } from './joint-stop.ts';
 import { LeftoverHold } from './leftover-hold.ts';
 import { ReplicaStateTable } from './log-state-and-blobs.ts';
 import type { ReplicaOptions } from './options.ts';
@@ -103,6 +104,7 @@ const STOP_SIGNAL_SPREAD_MS = 1_000;
  */
 export class KernelReplica implements ReplicaHandle, GroupStateMachine {
   readonly kernel: string;
+  isEnding = false;
   readonly #options: ReplicaOptions;
   readonly #meta: KernelMeta;
   readonly #table: ReplicaStateTable;
@@ -911,7 +913,8 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
   }
 
   async #saveBeforeEnd(): Promise<void> {
-    await this.#saveUnsavedCells();
+    this.isEnding = true;
+    await this.#saveUnsavedCells().finally(() => (this.isEnding = false));
     const shortage =
       this.#isExecutor && this.#process.generation > 0 && unsavedForShortageText(this.#log);
     if (!shortage) return;
@@ -967,17 +970,26 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
     await this.#supervisor.stop(false);
   }
 
+  get mustSaveNow(): boolean {
+    const hasProgress = !this.#dead && this.#isExecutor && this.#runsUsersCell;
+    return hasProgress && isMajorityLeaving(this.#peers, this.#group.members);
+  }
+
+  get #peers(): KernelPeers {
+    const { peers, now } = this.#options;
+    return { kernel: this.kernel, peers, now };
+  }
+
   /** When a whole site stops, the executor's last save needs this replica's vote and disk. */
   async #awaitExecutorsSave(): Promise<void> {
-    const { peers, now } = this.#options;
+    const { now } = this.#options;
     const from = now();
     const isSaving = (): boolean => {
       const executor = this.#group.members.find(({ member }) => member === this.#log.executor);
       if (this.#dead || executor === undefined || this.#process.state === 'resting') return false;
-      const isHeard = now() - peers.lastContact(executor.host) < MAX_INTERRUPT_MS;
-      const limitMs = this.#log.running ? MAX_INTERRUPT_MS : MAX_LAST_SAVE_MS;
+      const limitMs = standbyWaitMs(this.#peers, executor.host, Boolean(this.#log.running));
       const isUnsaved = unsavedCellsText(this.#log) !== '' || pinReason(this.#log, 'disk') !== '';
-      return isHeard && (isUnsaved || this.#runsUsersCell) && now() - from < limitMs;
+      return (isUnsaved || this.#runsUsersCell) && now() - from < limitMs;
     };
     while (isSaving()) await this.#ticks.wait(0);
   }

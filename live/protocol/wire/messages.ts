@@ -747,6 +747,8 @@ export type PeerMessage =
       gatewayMs?: number;
       takesLarge?: boolean;
       describes?: boolean;
+      /** The kernels that the sender will end as soon as their variables are saved. */
+      ending?: readonly string[];
     }
   /** A batch of messages for several Raft groups. Payloads follow as frames. */
   | { t: 'raft'; groups: readonly { kernel: string; messages: readonly RaftMessage[] }[] }

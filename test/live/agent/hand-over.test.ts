@@ -14,6 +14,7 @@ function host(size: number, running: number) {
   const host = {
     size,
     running,
+    mustSaveNow: false,
     reports: () => (host.running > 0 ? [report([cell])] : [report([{ ...cell, executor: 2 }])]),
   };
   return host;
@@ -49,6 +50,13 @@ test('waitUntilDrained gives up on kernels that cannot move and on a cell that n
   assert.ok(
     (await took(waitUntilDrained(host(2, 1), 3 * QUIET_MS, QUIET_MS, resting))) >= 3 * QUIET_MS,
   );
+});
+
+test('waitUntilDrained stops waiting for a cell whose standbys are stopping', async () => {
+  const busy = host(1, 1);
+  setTimeout(() => (busy.mustSaveNow = true), 4 * QUIET_MS);
+  const ms = await took(waitUntilDrained(busy, LONG_MS, QUIET_MS, resting));
+  assert.ok(ms >= 4 * QUIET_MS && ms < 6 * QUIET_MS);
 });
 
 test.run();

@@ -94,6 +94,7 @@ async function linkedHost(
     onDescribe: ({ ids }) => (ids.length === 0 ? Promise.resolve('none') : new Promise(() => {})),
     onBlob: (from, message, frames) => made.blobs?.take(from, message, frames),
     gatewayHeardAt: () => Number.NEGATIVE_INFINITY,
+    endingKernels: () => [],
     onDown: (down) => made.blobs?.linkDown(down),
   });
   made.links = links;

@@ -13,7 +13,7 @@ import { System } from '../e2e/system.ts';
 /** An agent that is asked to end, as when a node is drained or an update replaces a pod. */
 const test = suite('hand-over');
 const HOSTS = ['h1', 'h2', 'h3', 'h4'];
-const HAND_OVER_MS = 60_000;
+const HAND_OVER_MS = 600_000;
 
 async function startHosts(system: System, folder: string) {
   const link = `127.0.0.1:${await findFreePort()}`;
@@ -66,6 +66,43 @@ testWithPart(
 
       agent(host);
       await system.until(`${host} is in use again`, async () => (await stateOf(host)) === 'up');
+    } finally {
+      await system.stop();
+      rmSync(folder, { recursive: true, force: true });
+    }
+  },
+);
+
+testWithPart(
+  test,
+  missingKernel,
+  'when all agents are asked to end, a training is saved before its standbys have gone',
+  async () => {
+    const folder = mkdtempSync(join(tmpdir(), 'nbos-hand-over-'));
+    const system = System.on(join(folder, 'gateway'));
+    const allAre = (state: string) =>
+      system.until(`all hosts are ${state}`, async () => {
+        const { hosts } = await system.status();
+        return hosts.filter((host) => host.state === state).length === HOSTS.length;
+      });
+    try {
+      const { agent, agents } = await startHosts(system, folder);
+      await allAre('up');
+      const { id, client } = await system.notebook();
+      await client.run('import time');
+      await system.until(
+        'three replicas',
+        async () => (await system.kernel(id)).replicas.length === 3,
+      );
+      client.execute('steps = 7; print("trains", flush=True); time.sleep(3600)').done.catch(String);
+      await client.printed('trains');
+
+      for (const each of agents.values()) each.kill('SIGTERM');
+      await Promise.all(agents.values().map((each) => once(each, 'exit')));
+      for (const host of HOSTS) agent(host);
+      await allAre('up');
+      const { text } = await (await system.client(id)).run('print(steps)');
+      assert.match(text, /did not finish, because its server was stopped.*\n7\n$/s);
     } finally {
       await system.stop();
       rmSync(folder, { recursive: true, force: true });

@@ -171,6 +171,11 @@ export class FakePeers implements PeerTransport {
     return isRecent && !world.cut.has(`gateway>${host}`);
   }
 
+  isEnding(host: string): boolean {
+    const { world } = this.#host;
+    return world.connected(host, this.host) && world.host(host).replica?.isEnding === true;
+  }
+
   lastContact(host: string): number {
     return this.#host.contact.get(host) ?? Number.NEGATIVE_INFINITY;
   }
