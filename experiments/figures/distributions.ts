@@ -5,16 +5,16 @@ import { durationLabel, durationTicks } from './drawing/numbers.ts';
 import { drawPanel, gridLines, seriesLine } from './drawing/panel-layout.ts';
 import type { SeriesStyles } from './drawing/series-styles.ts';
 import type { Figure } from './figure.ts';
-import { type RunPlotData, seedIntervalOf } from './run-plot-data.ts';
+import { type RunPlotData, seedIntervalOf, workUnitOfRuns } from './run-plot-data.ts';
 
 /** Plots the CDF of the delay from a cell's submission until it starts, with one curve per run. */
 export function delayFigure(runs: readonly RunPlotData[]): Figure {
+  const unit = workUnitOfRuns(runs);
   return distribution(
     {
       name: 'delay-cdf',
-      title: 'Interactivity delay',
-      caption:
-        'From the submission of a cell until its code runs. The curve passes through (x, y) when y % of the completed cells waited at most x: further left is better.',
+      title: unit === 'job' ? 'Delay until a job starts' : 'Interactivity delay',
+      caption: `From the submission of a ${unit} until its code runs. The curve passes through (x, y) when y % of the completed ${unit}s waited at most x: further left is better.`,
     },
     'Delay (logarithmic)',
     runs,
@@ -25,12 +25,12 @@ export function delayFigure(runs: readonly RunPlotData[]): Figure {
 
 /** Plots the CDF of the time from a cell's submission until its reply, with one curve per run. */
 export function completionTimeFigure(runs: readonly RunPlotData[]): Figure {
+  const unit = workUnitOfRuns(runs);
   return distribution(
     {
       name: 'tct-cdf',
       title: 'Task completion time',
-      caption:
-        'From the submission of a cell until its reply, run time included. The curve passes through (x, y) when y % of the completed cells were answered within x.',
+      caption: `From the submission of a ${unit} until its end, run time included. The curve passes through (x, y) when y % of the completed ${unit}s ended within x.`,
     },
     'Task completion time (logarithmic)',
     runs,
@@ -116,7 +116,7 @@ function curvesPanel(
             ticks,
             tickFormat: (tick: number) => durationLabel(10 ** tick),
           },
-          y: { domain: [0, 100], label: 'completed cells (%)', ticks: 5 },
+          y: { domain: [0, 100], label: `completed ${workUnitOfRuns(runs)}s (%)`, ticks: 5 },
           marks: [
             ...gridLines('both', ticks),
             Plot.ruleY([0]),

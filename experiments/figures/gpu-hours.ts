@@ -10,6 +10,7 @@ import {
   integrateHours,
   type RunPlotData,
   timeAxis,
+  workUnitOfRuns,
 } from './run-plot-data.ts';
 
 /** Plots the GPUs of all running hosts and the GPUs that run cells over time, one row per run. */
@@ -18,7 +19,7 @@ export function gpusOverTimeFigure(runs: readonly RunPlotData[]): Figure {
   return {
     name: 'gpus',
     title,
-    caption: 'The solid area shows GPUs that run cells, and the pale area shows idle GPUs.',
+    caption: `The solid area shows GPUs that run ${workUnitOfRuns(runs)}s, and the pale area shows idle GPUs.`,
     policies: runs.map((run) => run.label),
     draw: (styles) => [rowsPanel(title, relabelRuns(runs, styles), styles)],
   };
@@ -103,17 +104,15 @@ function meansOf({ label, timeline }: RunPlotData): string {
  */
 export function gpuHoursFigure(runs: readonly RunPlotData[], isBounded = true): Figure {
   const title = 'GPU-hours so far';
+  const oracle = ` The oracle starts every ${workUnitOfRuns(runs)} at its submission, and holds its GPUs only while it runs.`;
   return {
     name: 'gpu-hours',
     title,
-    caption: `GPUs of all hosts that are up, added up over time.${isBounded ? ORACLE_CAPTION : ''}`,
+    caption: `GPUs of all hosts that are up, added up over time.${isBounded ? oracle : ''}`,
     policies: runs.map((run) => run.label),
     draw: (styles) => [sumsPanel(title, runs, styles, isBounded)],
   };
 }
-
-const ORACLE_CAPTION =
-  ' The oracle starts every cell at its submission, and holds its GPUs only while it runs.';
 
 function sumsPanel(
   title: string,

@@ -11,6 +11,7 @@ import {
   type RunPlotData,
   summaryNumberOf,
   timeAxis,
+  workUnitOfRuns,
 } from './run-plot-data.ts';
 
 const TITLE = "Provider's cost, revenue and margin";
@@ -20,8 +21,7 @@ export function moneyFigure(runs: readonly RunPlotData[]): Figure {
   return {
     name: 'cost',
     title: TITLE,
-    caption:
-      'Cost is host time at its price. Users pay for GPUs while cells run and a small rate for standby replicas; under reservation they pay for whole sessions. Margin is (revenue − cost) / revenue.',
+    caption: `Cost is host time at its price. Users pay for GPUs while ${workUnitOfRuns(runs)}s run and a small rate for standby replicas; under reservation they pay for whole sessions. Margin is (revenue − cost) / revenue.`,
     policies: runs.map((run) => run.label),
     draw: (styles) => [totalsPanel(relabelRuns(runs, styles), styles), ...overTime(runs, styles)],
   };

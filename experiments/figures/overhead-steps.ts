@@ -7,7 +7,7 @@ import { durationLabel } from './drawing/numbers.ts';
 import { drawPanel } from './drawing/panel-layout.ts';
 import { relabelRuns, type SeriesStyles } from './drawing/series-styles.ts';
 import type { Figure } from './figure.ts';
-import { type RunPlotData, summaryNumberOf } from './run-plot-data.ts';
+import { type RunPlotData, summaryNumberOf, workUnitOfRuns } from './run-plot-data.ts';
 
 const STEPS: readonly string[] = [...DELAY_STEPS, ...RUN_STEPS].filter((step) => step !== 'run');
 const ROW = 24;
@@ -37,8 +37,7 @@ export function overheadStepsFigure(all: readonly RunPlotData[]): Figure {
   return {
     name: 'steps',
     title,
-    caption:
-      'Mean time per completed cell in each step between submission and reply, without the run of user code itself. The stronger the colour, the larger the share of that policy.',
+    caption: `Mean time per completed ${workUnitOfRuns(all)} in each step between its submission and its end, without the run of user code itself. The stronger the colour, the larger the share of that policy.`,
     policies: all.map(({ label }) => label),
     draw: (styles) => {
       const runs = relabelRuns(all, styles);

@@ -11,7 +11,12 @@ import { type Axes, drawPanel, gridLines, PANEL_WIDTH } from './drawing/panel-la
 import { relabelRuns, type SeriesStyles } from './drawing/series-styles.ts';
 import { BACKGROUND_COLOR, TEXT_COLOR } from './drawing/theme.ts';
 import type { Figure } from './figure.ts';
-import { type RunPlotData, seedIntervalOf, summaryNumberOf } from './run-plot-data.ts';
+import {
+  type RunPlotData,
+  seedIntervalOf,
+  summaryNumberOf,
+  workUnitOfRuns,
+} from './run-plot-data.ts';
 
 const TOP = 14;
 const BOTTOM = 22;
@@ -22,11 +27,11 @@ const BOTTOM = 22;
  */
 export function overviewFigure(runs: readonly RunPlotData[], isBounded = true): Figure {
   const title = 'GPU-hours and delay';
+  const unit = workUnitOfRuns(runs);
   return {
     name: 'overview',
     title,
-    caption:
-      'GPU-hours count all hosts that are up or booting. The solid part of a bar is time spent running cells, and the pale part is idle time. The delay of a cell lasts from its submission until its code runs. The dot marks the median delay, and the line ends at the 99th percentile (p99).',
+    caption: `GPU-hours count all hosts that are up or booting. The solid part of a bar is time spent running ${unit}s, and the pale part is idle time. The delay of a ${unit} lasts from its submission until its code runs. The dot marks the median delay, and the line ends at the 99th percentile (p99).`,
     policies: runs.map(({ label }) => label),
     draw: (styles) => [rowsPanel(title, relabelRuns(runs, styles), styles, isBounded)],
   };
@@ -196,5 +201,5 @@ function wordsOf(run: RunPlotData): string {
     formatRoughDuration(summaryNumberOf(run, name)),
   );
   const hours = formatThreeDigits(paidGpuHours(run.summary));
-  return `${run.label}: ${hours} GPU-hours; half of the cells started within ${half}, 99 % within ${max}.`;
+  return `${run.label}: ${hours} GPU-hours; half of the ${workUnitOfRuns([run])}s started within ${half}, 99 % within ${max}.`;
 }

@@ -1,4 +1,4 @@
-import { summaryValue } from '../../sim/record/measures.ts';
+import { meanJobWaitMs, summaryValue } from '../../sim/record/measures.ts';
 import { type ConfidenceInterval, measureRangeOf, tInterval } from '../statistics.ts';
 import type { Point } from './drawing/panel-layout.ts';
 
@@ -96,6 +96,11 @@ const DAY_MS = 86_400_000;
 export function summaryNumberOf(run: RunPlotData, column: string): number {
   const value = run.summary[column];
   return typeof value === 'number' ? value : Number.NaN;
+}
+
+/** What a figure calls one piece of the runs' work. Only a run of batch jobs has a job wait. */
+export function workUnitOfRuns(runs: readonly RunPlotData[]): 'job' | 'cell' {
+  return runs.every(({ summary }) => Number.isFinite(meanJobWaitMs(summary))) ? 'job' : 'cell';
 }
 
 /** A column's mean over a run's seeds, with its interval; undefined with fewer than two values. */

@@ -69,7 +69,7 @@ export function dailyWaitOrLostMinutes(summary: RunSummary, of: '' | 'worst_user
  * The mean wait, suspensions included, in a run of batch jobs. Such a run has a session for each
  * cell. NaN for a run of notebooks.
  */
-function meanJobWaitMs(run: RunSummary): number {
+export function meanJobWaitMs(run: RunSummary): number {
   const cells = summaryValue(run, 'cells');
   if (cells !== summaryValue(run, 'sessions')) return Number.NaN;
   return (3_600_000 * summaryValue(run, 'waited_hours')) / cells;

@@ -98,6 +98,17 @@ test('a panel is a well-formed SVG with its numbers in words, and fetches nothin
   }
 });
 
+test('the figures of batch jobs do not speak of cells', () => {
+  const jobs = RUNS.map((run) => ({ ...run, summary: { ...run.summary, sessions: 5, cells: 5 } }));
+  const makers = [overviewFigure, gpusOverTimeFigure, gpuHoursFigure, delayFigure];
+  makers.push(completionTimeFigure, overheadStepsFigure, moneyFigure);
+  for (const { name, caption, panels } of drawFigures(makers.map((make) => make(jobs))).figures) {
+    const texts = panels.map((svg) => parseHTML(svg).document.querySelector('svg')!.textContent);
+    assert.not.match([caption, ...texts].join(' '), /\bcells?\b/, name);
+    assert.match(caption, /\bjobs?\b/, name);
+  }
+});
+
 test('every axis says its unit', () => {
   const units: Record<string, RegExp[]> = {
     overview: [/>GPU-hours</, />1 s</],
