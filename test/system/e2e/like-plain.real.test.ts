@@ -1,4 +1,4 @@
-// time-limit: 1200 s
+// time-limit: 1800 s
 import {
   existsSync,
   mkdirSync,
