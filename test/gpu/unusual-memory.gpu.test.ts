@@ -3,6 +3,7 @@ import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
+import type { UserUsage } from '../../live/protocol/api/admin-types.ts';
 import { scratchFolder } from '../traces/scratch.ts';
 import { COPIED_MB, DRIVER, type Notebook, OneHost, onPretend, PID } from './one-host.ts';
 import { setMachine } from './pretend-machine.ts';
@@ -40,9 +41,10 @@ withNotebook('a small state is compared with each cell', [NO_PAUSE], async (ann)
 withNotebook('a large one is compared in the next pause', [], async (ann, { system }) => {
   await ann.printed(weightsOf(200));
   await ann.printed(WRITES_UNNAMED);
-  await system.until('the history has the change', async () =>
-    /^\s*2 .*weights$/m.test(await ann.printed('%states')),
-  );
+  // Polling with a cell would leave the kernel no pause.
+  const storedMb = async () => (await system.json<UserUsage[]>('/nbos/users'))[0]!.stateMb.used;
+  await system.until('both versions are stored', async () => (await storedMb()) >= 400);
+  assert.match(await ann.printed('%states'), /^\s*2 .*weights$/m);
   for (const code of [SPOILS, '%undo']) await ann.printed(code);
   assert.match(await ann.printed(SHOWS), /^2$/m);
 });
