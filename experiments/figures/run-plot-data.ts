@@ -98,7 +98,7 @@ export function summaryNumberOf(run: RunPlotData, column: string): number {
   return typeof value === 'number' ? value : Number.NaN;
 }
 
-/** What a figure calls one piece of the runs' work. Only a run of batch jobs has a job wait. */
+/** The noun for captions and axis labels: 'job' if all runs replay batch jobs, otherwise 'cell'. */
 export function workUnitOfRuns(runs: readonly RunPlotData[]): 'job' | 'cell' {
   return runs.every(({ summary }) => Number.isFinite(meanJobWaitMs(summary))) ? 'job' : 'cell';
 }

@@ -257,6 +257,10 @@ class RunningAgent implements Agent {
     this.#isLeaving = true;
     const isMoving = (): boolean => this.#dispatcher?.isMovedFrom ?? false;
     await waitUntilDrained(this.#replicas, handOverMs, handOverQuietMs, isMoving);
+    if (this.#replicas.mustSaveNow)
+      this.#options.log.warn(
+        'running cells are interrupted now, because the hosts needed to save them are stopping too',
+      );
   }
 
   async close(): Promise<void> {

@@ -12,7 +12,8 @@ interface DrainedReplicas {
 /**
  * Resolves once all kernels have left this host, or after `limitMs`. Also resolves after `quietMs`
  * without a running cell or a migration: the remaining kernels then have nowhere to go, and other
- * hosts have their logs too. Resolves at once if a running cell could not be saved later.
+ * hosts have their logs too. Resolves at once if the hosts that are needed to save a running cell
+ * are shutting down.
  */
 export async function waitUntilDrained(
   replicas: DrainedReplicas,

@@ -79,7 +79,7 @@ export interface PeerTransport {
   ): Promise<string | undefined>;
   /** performance.now() of the last message from the host, or -Infinity. */
   lastContact(host: string): number;
-  /** Whether that host last said that it will end this kernel once its variables are saved. */
+  /** Whether that host's last heartbeat listed this kernel as one that it is shutting down. */
   isEnding(host: string, kernel: string): boolean;
   /**
    * How long the gateway may have been running without contact to this host. 0 while there is
@@ -196,9 +196,12 @@ export interface ReplicaHandle {
   flush(releasesLeftovers?: boolean): Promise<SavedStateReport>;
   /** Saves the cells that are not saved yet, before the agent stops. Never rejects. */
   saveLast?(): Promise<void>;
-  /** Whether the agent or Docker is stopping, and waits only for the kernel's last save. */
+  /** True while a shutdown of the agent or of Docker waits for this kernel to be saved. */
   readonly isEnding?: boolean;
-  /** Whether a cell runs here whose standbys are stopping, so that it can be saved only now. */
+  /**
+   * True if a cell runs on this replica while the kernel's other hosts are shutting down. Once they
+   * have exited, there is no Raft majority to save the cell's variables.
+   */
   readonly mustSaveNow?: boolean;
   /** Whether the kernel's running cell is paused for other users' cells. */
   readonly isSuspended?: boolean;

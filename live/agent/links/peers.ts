@@ -57,7 +57,7 @@ export interface PeerLinksOptions {
   onDown(host: string): void;
   /** performance.now() of the last message from the gateway, or -Infinity. */
   gatewayHeardAt(): number;
-  /** The kernels that this host will end as soon as their variables are saved. */
+  /** Ids of the kernels whose last save this host's shutdown is waiting for. */
   endingKernels(): readonly string[];
 }
 

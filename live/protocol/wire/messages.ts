@@ -747,7 +747,7 @@ export type PeerMessage =
       gatewayMs?: number;
       takesLarge?: boolean;
       describes?: boolean;
-      /** The kernels that the sender will end as soon as their variables are saved. */
+      /** Ids of the kernels whose last save the sender's shutdown is waiting for. */
       ending?: readonly string[];
     }
   /** A batch of messages for several Raft groups. Payloads follow as frames. */
